@@ -19,9 +19,12 @@ type Bindings struct {
 	// oldest comes first.
 	Retired []HiddenTable `json:"retired,omitempty"`
 	// WithholdsSecrets means that the connector runs with source.secrets: withhold. Secrets then holds the columns that
-	// have been named like a secret, and about which the file does not decide. It is by OID and attnum, and immutable.
+	// are withheld until the file decides about them. It is by OID and attnum, and immutable.
 	WithholdsSecrets bool                              `json:"withholds_secrets,omitempty"`
 	Secrets          map[uint32]map[int16]SecretColumn `json:"secrets,omitempty"`
+	// KnownColumns holds, for each table that hides a column, the names that are not new. They are hashed as in
+	// Member.Columns, and spaces separate them. It is by OID, and immutable.
+	KnownColumns map[uint32]string `json:"known_columns,omitempty"`
 	// Filtered maps the OIDs of tables and partitions to the entry of source.rows that has applied to their rows.
 	Filtered map[uint32]string `json:"filtered,omitempty"`
 	// Filters maps the entries of source.rows to a hash of their text.
@@ -57,7 +60,7 @@ type Bindings struct {
 // SecretColumn is a column of Bindings.Secrets.
 type SecretColumn struct {
 	Name string `json:"name"` // as last seen
-	// Sent means that it was sent before the connector began to withhold secrets, and still is.
+	// Sent means that it is not withheld: a release before 0.12.0 has kept sending it.
 	Sent bool `json:"sent,omitempty"`
 }
 
@@ -185,7 +188,7 @@ func (b *Bindings) Clone() *Bindings {
 		Connector: b.Connector, Slot: b.Slot, SchemaTopic: b.SchemaTopic, HandedBack: b.HandedBack, Connect: b.Connect,
 		Filtered: maps.Clone(b.Filtered), Hidden: maps.Clone(b.Hidden), Topics: maps.Clone(b.Topics),
 		Tables: maps.Clone(b.Tables), Filters: maps.Clone(b.Filters), Retired: slices.Clone(b.Retired),
-		WithholdsSecrets: b.WithholdsSecrets, Secrets: b.Secrets,
+		WithholdsSecrets: b.WithholdsSecrets, Secrets: b.Secrets, KnownColumns: b.KnownColumns,
 		Placements: b.Placements, Leaves: b.Leaves, Children: b.Children, Forgotten: b.Forgotten,
 		EventTables: b.EventTables, Outboxes: b.Outboxes, Recovery: b.Recovery,
 	}

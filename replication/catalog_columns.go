@@ -95,6 +95,8 @@ type Attribute struct {
 	Unsent bool
 	// Changed is the last transaction that added, altered or dropped it.
 	Changed checkpoint.XID
+	// GeneratedFrom holds the numbers of the columns from which it is computed.
+	GeneratedFrom []int16
 }
 
 // Attributes returns all columns that a table ever had, in the order of their numbers. A dropped table has none.
@@ -105,7 +107,7 @@ SELECT CASE WHEN a.attisdropped THEN '' ELSE a.attname::text END, a.attisdropped
        a.attgenerated <> '' OR EXISTS (
          SELECT FROM pg_catalog.pg_publication_rel r
           WHERE r.prrelid = a.attrelid AND to_jsonb(r) ->> 'prattrs' !~ ('(^|[^0-9])' || a.attnum || '([^0-9]|$)')),
-       greatest(next.xid - ((next.xid - a.xmin::text::int8) & 4294967295), 0)
+       greatest(next.xid - ((next.xid - a.xmin::text::int8) & 4294967295), 0), `+catalogsql.GeneratedFrom+`
   FROM pg_catalog.pg_attribute a,
        (SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8 AS xid) next
  WHERE a.attrelid = $1::oid AND a.attnum > 0 ORDER BY a.attnum`, oid)

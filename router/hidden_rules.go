@@ -5,7 +5,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/router/format"
@@ -67,7 +66,7 @@ func (o ColumnOptions) with(column string, r rule) ColumnOptions {
 }
 
 func (o *ColumnOptions) excludes(column string) bool {
-	return o != nil && (glob.AnyColumn(o.Exclude, column) || glob.AnyColumn(o.Exclude, originalColumn(column)))
+	return o != nil && (glob.AnyColumn(o.Exclude, column) || glob.AnyColumn(o.Exclude, glob.OriginalColumn(column)))
 }
 
 // unlisted reports whether Include leaves out a name.
@@ -78,17 +77,6 @@ func (o *ColumnOptions) unlisted(column string) bool {
 // omits reports whether records lack a column.
 func (o *ColumnOptions) omits(column string) bool { return o.unlisted(column) || o.excludes(column) }
 
-// originalColumn maps a migration tool's temporary copy of a column to the original. pgroll names the replacement
-// _pgroll_new_COLUMN, and the column to be dropped _pgroll_del_COLUMN.
-func originalColumn(column string) string {
-	for _, prefix := range []string{"_pgroll_new_", "_pgroll_dup_", "_pgroll_del_"} {
-		if original, ok := strings.CutPrefix(column, prefix); ok {
-			return original
-		}
-	}
-	return column
-}
-
 // mask returns the strictest mask for a column. Among equals, it is that of the most specific entry.
 func (o *ColumnOptions) mask(column string) (best format.Mask, ok bool) {
 	if o == nil {
@@ -96,7 +84,7 @@ func (o *ColumnOptions) mask(column string) (best format.Mask, ok bool) {
 	}
 	by := ""
 	for entry, m := range o.Masks {
-		if !glob.CoversColumn(entry, column) && !glob.CoversColumn(entry, originalColumn(column)) {
+		if !glob.CoversColumn(entry, column) && !glob.CoversColumn(entry, glob.OriginalColumn(column)) {
 			continue
 		}
 		if order := cmp.Compare(reveals(m), reveals(best)); !ok || order < 0 || order == 0 && glob.Precedes(entry, by) {

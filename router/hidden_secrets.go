@@ -39,18 +39,19 @@ func (r *Router) undecidedSecrets(c *replication.Change, hidden *ColumnOptions) 
 	if r.o.Attributes == nil || len(withheld)+len(secrets.Withheld(rel.OID)) == 0 {
 		return withheld, nil
 	}
-	renamed, err := r.followSecrets(c, withheld, others)
-	return append(withheld, renamed...), err
+	more, err := r.followSecrets(c, withheld, others)
+	return append(withheld, more...), err
 }
 
 // listsByName reports whether an include list has the very name of a column, which is the decision to send it.
 func (r *Router) listsByName(oid uint32, column string) bool {
 	g := r.guards[oid]
-	return g != nil && slices.Contains(g.hidden.Include, glob.ColumnEntry(originalColumn(column)))
+	return g != nil && slices.Contains(g.hidden.Include, glob.ColumnEntry(glob.OriginalColumn(column)))
 }
 
-// followSecrets stores the numbers of the withheld columns. It returns those of the others that have a stored number.
-func (r *Router) followSecrets(c *replication.Change, withheld, others []int) (renamed []int, err error) {
+// followSecrets stores the numbers of the withheld columns. It returns those of the others that have a stored number,
+// or are generated from a column that has.
+func (r *Router) followSecrets(c *replication.Change, withheld, others []int) (more []int, err error) {
 	secrets, rel := r.o.Secrets, c.Relation
 	if c.Txn == nil && c.Read == nil { // a definition from the catalog is as current as a row that was just read
 		c = &replication.Change{Relation: rel, Read: &replication.ReadPoint{}}
@@ -73,12 +74,17 @@ func (r *Router) followSecrets(c *replication.Change, withheld, others []int) (r
 		}
 	}
 	followed := secrets.Withheld(rel.OID)
+	isFollowed := func(number int16) bool { return followed[number] != "" }
+	isSecret := func(at int) bool {
+		isDerived := at < len(attributes) && slices.ContainsFunc(attributes[at].GeneratedFrom, isFollowed)
+		return isDerived || isFollowed(int16(at+1))
+	}
 	for _, i := range others {
-		if slices.ContainsFunc(candidates[i], func(at int) bool { return followed[int16(at+1)] != "" }) {
-			renamed = append(renamed, i)
+		if slices.ContainsFunc(candidates[i], isSecret) {
+			more = append(more, i)
 		}
 	}
-	return renamed, nil
+	return more, nil
 }
 
 // followsSecrets reports whether a table has withheld columns that are known by their numbers.
@@ -126,7 +132,7 @@ func (p *tablePlan) checkSecretKey(withheld []int) error {
 	for _, i := range p.key {
 		if slices.Contains(withheld, i) {
 			return &checkpoint.Refusal{
-				What:   fmt.Sprintf("key column %s.%s looks like a secret", p.label, p.rel.Columns[i].Name),
+				What:   fmt.Sprintf("key column %s.%s looks like a secret, or is new", p.label, p.rel.Columns[i].Name),
 				Risk:   "it would be sent in clear, because a record key cannot lack it",
 				Remedy: "mask or include it under source.columns; walrelay check prints the lines",
 			}

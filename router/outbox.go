@@ -64,6 +64,12 @@ func (r *Router) OutboxUses(rel *replication.Relation) (map[string][]string, err
 	return p.outbox.Uses(), nil
 }
 
+// HasBinaryKey reports whether the events of an outbox table have the bytes of a bytea column as their keys.
+func (r *Router) HasBinaryKey(rel *replication.Relation) (bool, error) {
+	p, err := r.newPlan(&replication.Change{Relation: rel})
+	return err == nil && p.outbox != nil && p.outbox.HasBinaryKey(), err
+}
+
 // Backlog calls outbox.NewBacklog with the Router's types.
 func (r *Router) Backlog(rel *replication.Relation, seq string, facts replication.ColumnFacts) (outbox.Backlog, error) {
 	return outbox.NewBacklog(rel, seq, facts, r.typeOf)

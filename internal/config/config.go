@@ -154,6 +154,9 @@ type Outbox struct {
 	Snapshot string `yaml:"snapshot"`
 	// MarkedInserts is send | skip, or empty to wait for the operator.
 	MarkedInserts string `yaml:"marked-inserts"`
+
+	// BinaryKeyImplied means that the entry lacks binary-key.
+	BinaryKeyImplied bool `yaml:"-" json:"-"`
 }
 
 // OutboxPublished describes the column that marks published rows.

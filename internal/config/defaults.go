@@ -21,8 +21,10 @@ func (c *Config) fitDefaults(has func(path string) bool) {
 		c.Format.Oversize = OversizeDeadLetter
 	}
 	for i := range c.Outbox {
-		if c.Format.EncodesEventKeys() && !has(fmt.Sprintf("outbox[%d].binary-key", i)) {
-			c.Outbox[i].BinaryKey = false
+		o := &c.Outbox[i]
+		o.BinaryKeyImplied = !has(fmt.Sprintf("outbox[%d].binary-key", i))
+		if c.Format.EncodesEventKeys() && o.BinaryKeyImplied {
+			o.BinaryKey = false
 		}
 	}
 }

@@ -166,6 +166,9 @@ func (s Spec) Lineage() lineage.Rules {
 		WithholdSecrets: s.Router.WithholdSecrets, Self: s.Publications.Owner,
 	}
 	columns := s.Router.Columns
+	r.Hiding = slices.DeleteFunc(slices.Clone(r.Hidden), func(entry string) bool {
+		return len(columns[entry].Exclude)+len(columns[entry].Masks) == 0
+	})
 	r.Wants = func(entry string) []string {
 		o := columns[entry]
 		return slices.DeleteFunc(slices.AppendSeq(slices.Clone(o.Exclude), maps.Keys(o.Masks)), func(name string) bool {

@@ -134,7 +134,13 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 			here.Filtered[a.oid(oid)] = entry
 		}
 	}
-	here.Secrets = a.secrets(b.Secrets)
+	here.Secrets, here.KnownColumns = a.secrets(b.Secrets), maps.Clone(b.KnownColumns)
+	clear(here.KnownColumns)
+	for oid, names := range b.KnownColumns {
+		if exists(oid) {
+			here.KnownColumns[a.oid(oid)] = names
+		}
+	}
 	here.Outboxes = mapping.Adopt(b, func(name string) uint32 { return a.tables[name].OID })
 	here.EventTables, here.Children = nil, nil
 	for _, oid := range b.EventTables {

@@ -26,8 +26,23 @@ type foreignKeyColumn struct {
 }
 
 // ReadSecrets is ReadColumns for some tables, and for all others that have a secret. A column that references a secret
-// is one too, because it has the same values.
+// is one too, because it has the same values. So is a column that is generated from one.
 func ReadSecrets(ctx context.Context, conn *replication.Conn, oids []uint32) (map[uint32][]Column, error) {
+	tables, err := readStoredSecrets(ctx, conn, oids)
+	if err != nil {
+		return nil, err
+	}
+	all, err := readSources(ctx, conn, tables)
+	for oid, from := range all {
+		for i, c := range tables[oid] {
+			tables[oid][i].Secret = c.Secret || from.derives(c, tables[oid], func(c Column) bool { return c.Secret })
+		}
+	}
+	return tables, err
+}
+
+// readStoredSecrets is ReadSecrets without the rule for generated columns.
+func readStoredSecrets(ctx context.Context, conn *replication.Conn, oids []uint32) (map[uint32][]Column, error) {
 	named, err := withSecretNames(ctx, conn)
 	if err != nil || len(oids)+len(named) == 0 {
 		return nil, err

@@ -90,9 +90,10 @@ type Result struct {
 	unfinished       []problem.Problem // the warnings of findUnfinished
 	// See HoldForOutbox and IsUnpublishedOutbox.
 	unreadOutboxes, unpublishedOutboxes map[uint32]bool
-	// undecided and secretKeys are what checkSecrets has found.
-	undecided  []problem.Problem
-	secretKeys []SetAside
+	// undecided, secretKeys and sentSecrets are what checkSecrets has found.
+	undecided   []problem.Problem
+	secretKeys  []SetAside
+	sentSecrets []decision
 	// withheld holds the tables that match source.tables, but keep or inherit an exclusion.
 	withheld map[uint32]bool
 	// filteredAs is the result of bindFilters.

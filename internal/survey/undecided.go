@@ -13,7 +13,8 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
-// This file finds the columns about which the configuration has yet to decide: secrets, and what include lists lack.
+// This file finds the columns about which the configuration has yet to decide: secrets, new columns beside
+// hidden ones, and what include lists lack.
 
 // fate is what happens to an undecided column, in the words of its warning.
 type fate string
@@ -21,9 +22,10 @@ type fate string
 const (
 	decided        fate = ""
 	secretSent     fate = "looks like a secret, and is sent in clear"
-	secretKept     fate = "looks like a secret, and stays in clear because it was sent before"
+	sentBefore     fate = "was sent, and now counts as a secret"
 	secretWithheld fate = "looks like a secret, and is withheld"
-	secretRenamed  fate = "was named like a secret, and stays withheld"
+	secretDerived  fate = "is generated from a hidden column, and is withheld"
+	newWithheld    fate = "is withheld, because it is new or renamed in a table that hides a column"
 	notIncluded    fate = "is withheld, because its include list lacks it"
 )
 
@@ -31,6 +33,7 @@ const (
 type columnReview struct {
 	table   replication.Table
 	columns []Column
+	sources sources
 	entries []string // of source.columns that are bound to it
 	// parentWarns means that it inherits from a selected table, whose entry would cover it.
 	parentWarns bool
@@ -43,29 +46,54 @@ func (s *Surveyor) checkSecrets(ctx context.Context, v *Result) (found []SetAsid
 	if err != nil {
 		return nil, err
 	}
+	known := map[uint32][]string{}
 	for _, r := range reviews {
 		byFate, err := s.undecidedColumns(ctx, v, r)
 		if err != nil {
 			return nil, err
 		}
 		for _, f := range slices.Sorted(maps.Keys(byFate)) {
-			columns, withheld := byFate[f], f == secretWithheld || f == secretRenamed
-			if at := slices.IndexFunc(columns, isKey); withheld && at >= 0 {
-				found = append(found, SetAside{
-					oid: r.table.OID, Table: r.table.String(), cause: "a key column that looks like a secret",
-					Reason: fmt.Sprintf("key column %s.%s looks like a secret", r.table, columns[at].Name),
-					Remedy: s.columnDecisions(v, r, columns), noExclusion: true,
-				})
-				continue
-			}
-			columns = slices.DeleteFunc(columns, func(c Column) bool { return c.inherited && r.parentWarns })
-			if len(columns) > 0 {
-				v.undecided = append(v.undecided, columnWarning(r.table, f, columns, s.columnDecisions(v, r, columns)))
+			found = append(found, s.reportColumns(v, r, f, byFate[f])...)
+		}
+		withheld := s.lineage.Secrets().Withheld(r.table.OID)
+		for _, c := range r.columns {
+			if withheld[c.number] == "" {
+				known[r.table.OID] = append(known[r.table.OID], c.Name)
 			}
 		}
 	}
-	v.secretKeys = found
+	s.lineage.Secrets().Know(known)
 	return found, nil
+}
+
+// reportColumns stores what v must say about the columns of one fate. It returns the table if it must be set aside.
+func (s *Surveyor) reportColumns(v *Result, r columnReview, f fate, columns []Column) []SetAside {
+	if at := slices.IndexFunc(columns, isKey); at >= 0 && f != secretSent && f != notIncluded {
+		why := "looks like a secret"
+		if f == newWithheld {
+			why = "is new or renamed in a table that hides a column"
+		}
+		a := SetAside{
+			oid: r.table.OID, Table: r.table.String(), cause: "a key column that " + why,
+			Reason: fmt.Sprintf("key column %s.%s %s", r.table, columns[at].Name, why),
+			Remedy: s.columnDecisions(v, r, columns), noExclusion: true,
+		}
+		v.secretKeys = append(v.secretKeys, a)
+		if f != sentBefore {
+			return []SetAside{a}
+		}
+	}
+	columns = slices.DeleteFunc(columns, func(c Column) bool { return c.inherited && r.parentWarns })
+	if len(columns) == 0 {
+		return nil
+	}
+	w := columnWarning(r.table, f, columns, s.columnDecisions(v, r, columns))
+	if f == sentBefore {
+		v.sentSecrets = append(v.sentSecrets, decision{what: w.Text, lines: w.Remedy})
+	} else {
+		v.undecided = append(v.undecided, w)
+	}
+	return nil
 }
 
 func isKey(c Column) bool { return c.Key }
@@ -84,11 +112,11 @@ func (s *Surveyor) columnReviews(ctx context.Context, v *Result) (reviews []colu
 		}
 	}
 	for oid := range tables {
-		if len(entries[oid])+len(s.lineage.Secrets().Withheld(oid)) > 0 {
+		if len(entries[oid]) > 0 || s.lineage.Secrets().Hides(oid) {
 			oids = append(oids, oid)
 		}
 	}
-	columns, err := ReadSecrets(ctx, v.in.Conn, oids)
+	columns, err := readStoredSecrets(ctx, v.in.Conn, oids)
 	if err != nil {
 		return nil, err
 	}
@@ -103,8 +131,12 @@ func (s *Surveyor) columnReviews(ctx context.Context, v *Result) (reviews []colu
 	if err != nil {
 		return nil, err
 	}
+	generated, err := readSources(ctx, v.in.Conn, columns)
+	if err != nil {
+		return nil, err
+	}
 	for _, t := range v.Selected {
-		r := columnReview{table: t, columns: columns[t.OID], entries: entries[t.OID]}
+		r := columnReview{table: t, columns: columns[t.OID], sources: generated[t.OID], entries: entries[t.OID]}
 		if r.columns == nil {
 			continue
 		}
@@ -124,7 +156,9 @@ func (s *Surveyor) undecidedColumns(ctx context.Context, v *Result, r columnRevi
 	if exists := v.in.PublicationFound || v.in.Streaming; exists && s.o.Existing {
 		publication = s.o.Publications.Publication
 	}
-	for _, c := range r.columns {
+	// A withheld secret decides about the new columns, and both decide about the generated ones.
+	byTurn := func(a, b Column) int { return a.turn() - b.turn() }
+	for _, c := range slices.SortedStableFunc(slices.Values(r.columns), byTurn) {
 		f := s.fateOf(r, rules, c)
 		if f == decided {
 			continue
@@ -143,28 +177,49 @@ func (s *Surveyor) undecidedColumns(ctx context.Context, v *Result, r columnRevi
 	return byFate, nil
 }
 
+// turn orders the columns for fateOf.
+func (c Column) turn() int {
+	switch {
+	case c.Secret:
+		return 0
+	case c.generated:
+		return 2
+	}
+	return 1
+}
+
 // fateOf also updates lineage.Secrets. rules are those that are in effect for the table.
 func (s *Surveyor) fateOf(r columnReview, rules router.ColumnOptions, c Column) fate {
-	secrets, withhold := s.lineage.Secrets(), s.o.Router.WithholdSecrets
+	oid, secrets := r.table.OID, s.lineage.Secrets()
 	switch {
 	case lacks(rules, c) && !s.leftOutOnPurpose(r, rules, c):
 		return notIncluded
 	case rules.Hides(c.Name), slices.Contains(rules.Include, glob.ColumnEntry(c.Name)):
-		secrets.Forget(r.table.OID, c.number)
+		secrets.Forget(oid, c.number)
 		return decided
 	}
-	withheld := withhold && secrets.Observe(r.table.OID, c.number, c.Name, c.Secret)
+	derived := r.sources.derives(c, r.columns, func(from Column) bool {
+		return rules.Hides(from.Name) || secrets.Withheld(oid)[from.number] != ""
+	})
+	isSecret := c.Secret || derived
+	if !s.o.Router.WithholdSecrets {
+		if isSecret {
+			return secretSent
+		}
+		return decided
+	}
+	withheld := secrets.Observe(oid, c.number, c.Name, isSecret)
 	switch {
-	case withheld && c.Secret:
-		return secretWithheld
-	case withheld:
-		return secretRenamed
-	case !c.Secret:
+	case !withheld:
 		return decided
-	case withhold:
-		return secretKept
+	case isSecret && !s.streamed && secrets.WasSent(oid, c.number, c.Name): // later, DDL must not stop the other tables
+		return sentBefore
+	case c.Secret:
+		return secretWithheld
+	case derived:
+		return secretDerived
 	}
-	return secretSent
+	return newWithheld
 }
 
 // lacks reports whether there is an include list without the column.

@@ -22,7 +22,7 @@ func (s *Surveyor) VerifyStart(ctx context.Context, v *Result) error {
 		return err
 	}
 	err := errors.Join(v.refuseUnknownOutboxes(), s.refuseOutboxChildren(v), s.refuseNamed(v), s.refuseMistakes(v),
-		s.refuseNewlyInherited(v), s.verifyTables(ctx, v))
+		s.refuseNewlyInherited(v), s.verifyTables(ctx, v), s.refuseUndecided(ctx, v))
 	if err != nil {
 		return err
 	}

@@ -100,7 +100,7 @@ func outboxOptions(o config.Outbox, f config.Format) outbox.Options {
 		JSONStrings: o.JSONStrings, JSONKey: o.JSONKey, Raw: o.Raw, Route: outbox.RouteOptions(o.Route),
 		Published: outbox.Published(o.Published), Decode: o.Decode, Where: o.Where,
 		HeaderNames: o.HeaderNames, HeaderValues: o.HeaderValues, EventRouter: o.EventRouter,
-		BinaryKey: o.BinaryKey && !keyIsText,
+		BinaryKey: o.BinaryKey && !keyIsText, BinaryKeyImplied: o.BinaryKeyImplied,
 	}
 }
 

@@ -16,6 +16,9 @@ func (p *Plan) compileBinaryKey(o *Options) {
 	}
 }
 
+// HasBinaryKey reports whether Options.BinaryKey changes the keys.
+func (p *Plan) HasBinaryKey() bool { return p.binaryKey || p.binaryTemplate }
+
 // decodeKey replaces ev.Key, which is the text of a bytea, with its bytes.
 func decodeKey(ev *Event, s *Scratch) (err error) {
 	start := len(s.buf)

@@ -58,6 +58,8 @@ type Options struct {
 	// BinaryKey gives a key that is one bytea column its bytes, instead of hexadecimal text. JSON keys and EventRouter
 	// ignore it.
 	BinaryKey bool
+	// BinaryKeyImplied means that BinaryKey is only the default, which has not always been true. It changes no event.
+	BinaryKeyImplied bool
 	// EventRouter writes events like Debezium's EventRouter. The key is aggregate_id alone, and JSONStrings does not
 	// apply to it. Of the fields, only the id is a header. The key, Headers and Envelope are converted like the columns
 	// of rows, and NULL gives a header without a value. A value that Route does not match is itself the topic.

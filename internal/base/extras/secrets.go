@@ -1,6 +1,6 @@
 package extras
 
-// Secrets remembers the columns that have been named like a secret. Tables are OIDs, and numbers are attnums.
+// Secrets remembers the columns that are withheld until the file names them. Tables are OIDs, and numbers are attnums.
 type Secrets interface {
 	// Withheld returns the last known names of a table's withheld columns, by number.
 	Withheld(table uint32) map[int16]string

@@ -1,9 +1,12 @@
 package check
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/secretname"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -39,10 +42,17 @@ func (t *trial) compare(before, after schema) {
 			t.add("migration-removes-table", Warning, "table %s is dropped, replaced or no longer selected", table)
 		case was != nil:
 			t.compareTable(table.String(), was, is)
-			t.reportNewColumns(after.preview, was, is)
 		}
 	}
+	formers := map[string]*replication.Relation{}
+	for _, table := range before.preview.Tables {
+		formers[table.String()] = before.relations[table.OID]
+	}
 	for _, table := range after.preview.Tables {
+		was, is := cmp.Or(before.relations[table.OID], formers[table.String()]), after.relations[table.OID]
+		if was != nil && is != nil {
+			t.reportNewColumns(after.preview, was, is)
+		}
 		if before.relations[table.OID] == nil {
 			t.add("migration-adds-table", OK, "table %s is new, and the configuration selects it", table)
 			t.reportTokens(after.preview, after.relations[table.OID])
@@ -99,12 +109,20 @@ func (t *trial) compareTable(name string, was, is *replication.Relation) {
 	}
 }
 
-// reportNewColumns names the new columns of a table that no rule hides.
+// reportNewColumns fails the migration if a table gets a column that will be withheld. Otherwise it names the new
+// columns that no rule hides.
 func (t *trial) reportNewColumns(after survey.Preview, was, is *replication.Relation) {
 	table, old, names := is.Schema+"."+is.Name, columnNames(was), columnNames(is)
 	rules := after.Columns.Of(is.OID, table, names)
-	added := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return slices.Contains(old, name) || rules.Hides(name)
+	added := slices.DeleteFunc(names, func(name string) bool { return slices.Contains(old, name) })
+	for i, f := range t.found {
+		if f.ID == "column-undecided" && f.subject == table && len(added) > 0 && t.o.Router.WithholdSecrets {
+			t.found[i].Status = Problem
+		}
+	}
+	withheld := slices.Collect(maps.Values(after.Started.Bindings.Clone().Secrets[is.OID]))
+	added = slices.DeleteFunc(added, func(name string) bool {
+		return rules.Hides(name) || slices.Contains(withheld, checkpoint.SecretColumn{Name: name})
 	})
 	if len(added) > 0 && !t.o.isOutbox(table) {
 		t.add("migration-adds-columns", OK,

@@ -32,6 +32,8 @@ type Rules struct {
 	Publication string
 	// WithholdSecrets means source.secrets: withhold.
 	WithholdSecrets bool
+	// Hiding lists the entries of Hidden that exclude or mask a column, even one that is gone.
+	Hiding []string
 	// Families is nil with source.children: separate.
 	Families *Families
 	// Self tells this connector's publications from those of others.

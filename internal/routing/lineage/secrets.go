@@ -16,57 +16,72 @@ import (
 // surveys share it, so that a warning describes what the records have. It is safe for concurrent use.
 //
 //  1. A column is withheld from the first row or catalog poll that shows it with the name of a secret.
-//  2. It stays withheld under later names, also in partitions and children.
-//  3. A column that was sent under that name before the setting is still sent, because consumers may rely on it.
-//  4. Earlier releases withheld only what secretname.Matches. So any other secret of a captured table counts as sent
-//     before, unless the checkpoint has it as withheld.
+//  2. So is a column with a new name in a table that hides another; see new_columns.go.
+//  3. It stays withheld under later names, also in partitions and children.
 type Secrets struct {
 	tables   *atomic.Pointer[forest]
+	rules    *Rules
 	version  *atomic.Uint64 // see Tracker.Version
 	followed atomic.Uint64
 
 	mu      sync.Mutex
-	columns map[uint32]map[int16]checkpoint.SecretColumn
-	// captured holds checkpoint.Member.Columns, and hidden what source.columns kept back of those. hadSetting means that
-	// the checkpoint was written with the setting.
-	hadSetting bool
-	captured   map[uint32]string
-	hidden     map[uint32]*hiddenTable
+	columns map[uint32]map[int16]checkpoint.SecretColumn // the withheld ones
+	known   map[uint32]string                            // see checkpoint.Bindings.KnownColumns
+	holders map[string]uint32                            // the table whose columns are known under each schema.table
+	before  sentColumns
 }
 
-// Secrets returns the columns that are named like a secret. Bind stores them.
+// sentColumns is what a checkpoint shows about the columns that were sent.
+type sentColumns struct {
+	hadSetting bool              // it was written with source.secrets: withhold
+	captured   map[uint32]string // checkpoint.Member.Columns
+	hidden     map[uint32]*hiddenTable
+	secrets    map[uint32]map[int16]checkpoint.SecretColumn
+}
+
+// Secrets returns the columns that are withheld until the file names them. Bind stores them.
 func (t *Tracker) Secrets() *Secrets { return &t.secrets }
 
 func (s *Secrets) restore(cp checkpoint.Checkpoint, hidden map[uint32]*hiddenTable) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := cp.Bindings.Clone()
-	s.columns, s.captured, s.hidden = map[uint32]map[int16]checkpoint.SecretColumn{}, map[uint32]string{}, hidden
+	s.columns = map[uint32]map[int16]checkpoint.SecretColumn{}
 	for oid, columns := range b.Secrets {
 		s.columns[oid] = maps.Clone(columns)
+		maps.DeleteFunc(s.columns[oid], func(_ int16, c checkpoint.SecretColumn) bool { return c.Sent })
 	}
-	s.hadSetting = b.WithholdsSecrets
+	s.before = sentColumns{
+		hadSetting: b.WithholdsSecrets, captured: map[uint32]string{}, hidden: hidden, secrets: b.Secrets,
+	}
 	for _, m := range cp.Members {
 		if !m.Outbox && m.Left == nil {
-			s.captured[m.OID] = m.Columns
+			s.before.captured[m.OID] = m.Columns
 		}
 	}
+	s.restoreKnown(cp.Members, b.KnownColumns)
 }
 
 // bind updates b. A dropped table is forgotten with its WAL.
-func (s *Secrets) bind(b *checkpoint.Bindings, withhold bool) (changed bool) {
+func (s *Secrets) bind(b *checkpoint.Bindings) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	kept := map[uint32]map[int16]checkpoint.SecretColumn{}
+	withhold, tables := s.rules.WithholdSecrets, s.tables.Load().tables
+	kept, known := map[uint32]map[int16]checkpoint.SecretColumn{}, map[uint32]string{}
 	for oid, columns := range s.columns {
-		if _, known := s.tables.Load().tables[oid]; withhold && known && len(columns) > 0 {
+		if _, exists := tables[oid]; withhold && exists && len(columns) > 0 {
 			kept[oid] = maps.Clone(columns)
 		}
 	}
-	if b.WithholdsSecrets == withhold && maps.EqualFunc(kept, b.Secrets, maps.Equal) {
+	for oid, names := range s.known {
+		if _, exists := tables[oid]; withhold && exists && s.hides(oid) {
+			known[oid] = names
+		}
+	}
+	if b.WithholdsSecrets == withhold && maps.EqualFunc(kept, b.Secrets, maps.Equal) && maps.Equal(known, b.KnownColumns) {
 		return false
 	}
-	b.WithholdsSecrets, b.Secrets = withhold, kept
+	b.WithholdsSecrets, b.Secrets, b.KnownColumns = withhold, kept, known
 	return true
 }
 
@@ -76,9 +91,7 @@ func (s *Secrets) Withheld(table uint32) map[int16]string {
 	defer s.mu.Unlock()
 	names := map[int16]string{}
 	for number, c := range s.columns[table] {
-		if !c.Sent {
-			names[number] = c.Name
-		}
+		names[number] = c.Name
 	}
 	return names
 }
@@ -87,16 +100,20 @@ func (s *Secrets) Withheld(table uint32) map[int16]string {
 func (s *Secrets) Withholds(table uint32, column string, looksSecret bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	line, sent := s.tables.Load().withParents(table), false
-	for _, oid := range line {
-		for _, c := range s.columns[oid] {
-			if c.Name == column && !c.Sent {
+	line := s.tables.Load().withParents(table)
+	return looksSecret || hasSecret(s.columns, line, checkpoint.SecretColumn{Name: column}) || s.isNew(table, column)
+}
+
+// hasSecret reports whether one of the tables has c.
+func hasSecret(all map[uint32]map[int16]checkpoint.SecretColumn, tables []uint32, c checkpoint.SecretColumn) bool {
+	for _, oid := range tables {
+		for _, other := range all[oid] {
+			if other == c {
 				return true
 			}
-			sent = sent || c.Name == column
 		}
 	}
-	return looksSecret && !sent && !s.sentBefore(line, column)
+	return false
 }
 
 // withParents returns a table, followed by those that it has its columns from.
@@ -108,13 +125,23 @@ func (f forest) withParents(oid uint32) []uint32 {
 	return line
 }
 
-// sentBefore reports whether a column was sent in clear before the setting. line is the result of withParents.
-func (s *Secrets) sentBefore(line []uint32, column string) bool {
-	if s.hadSetting && secretname.Matches(column) {
+// WasSent reports whether a column that counts as a secret was sent in clear until the restored checkpoint.
+func (s *Secrets) WasSent(table uint32, number int16, column string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f, was := s.tables.Load(), s.before
+	if stored, found := was.secrets[table][number]; found {
+		return stored.Sent
+	}
+	line := f.withParents(table)
+	if hasSecret(was.secrets, line, checkpoint.SecretColumn{Name: column}) {
+		return false
+	}
+	if was.hadSetting && secretname.Matches(column) { // every release withholds those names
 		return false
 	}
 	hid := func(oid uint32) bool {
-		h := s.hidden[oid]
+		h := was.hidden[oid]
 		if h == nil {
 			return false
 		}
@@ -123,11 +150,11 @@ func (s *Secrets) sentBefore(line []uint32, column string) bool {
 	if slices.ContainsFunc(line, hid) {
 		return false
 	}
-	hash, f := catalogsql.HashColumn(column), s.tables.Load()
-	had := func(oid uint32) bool { return strings.Contains(s.captured[oid], hash) }
-	if f.partitioned[line[0]] { // its partitions may be published under their own names
-		for oid := range s.captured {
-			if had(oid) && slices.Contains(f.withParents(oid), line[0]) {
+	hash := catalogsql.HashColumn(column)
+	had := func(oid uint32) bool { return strings.Contains(was.captured[oid], hash) }
+	if f.partitioned[table] { // its partitions may be published under their own names
+		for oid := range was.captured {
+			if had(oid) && slices.Contains(f.withParents(oid), table) {
 				return true
 			}
 		}
@@ -149,8 +176,8 @@ func (s *Secrets) Followed() uint64 { return s.followed.Load() }
 // Observe notes an undecided column of the catalog, and reports whether it is withheld.
 func (s *Secrets) Observe(table uint32, number int16, column string, looksSecret bool) (withheld bool) {
 	withheld = s.Withheld(table)[number] != "" || s.Withholds(table, column, looksSecret)
-	if withheld || looksSecret {
-		s.set(table, number, checkpoint.SecretColumn{Name: column, Sent: !withheld})
+	if withheld {
+		s.set(table, number, checkpoint.SecretColumn{Name: column})
 	}
 	return withheld
 }

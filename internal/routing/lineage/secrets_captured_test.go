@@ -7,22 +7,32 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
-// Release 0.10.0 has sent api_keys.value in spite of source.secrets: withhold.
-func TestASecretThatACapturedTableHasSentStaysAsItIs(t *testing.T) {
+func TestACheckpointShowsWhichSecretsWereSent(t *testing.T) {
 	columns := catalogsql.HashColumn("value") + "," + catalogsql.HashColumn("password")
-	secrets := New(Rules{}, checkpoint.Checkpoint{
-		Members: map[string]checkpoint.Member{"a.api_keys": {OID: 1, Columns: columns}, "b.api_keys": {OID: 2, Columns: columns}},
-		Bindings: &checkpoint.Bindings{
-			WithholdsSecrets: true, Secrets: map[uint32]map[int16]checkpoint.SecretColumn{2: {1: {Name: "value"}}},
-		},
-	}).Secrets()
+	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{}, Bindings: &checkpoint.Bindings{
+		Secrets: map[uint32]map[int16]checkpoint.SecretColumn{2: {1: {Name: "value"}, 2: {Name: "password", Sent: true}}},
+		Hidden:  map[string][]checkpoint.HiddenTable{"c.keys": {{OID: 3, Columns: map[string][]int16{"value": {1}}}}},
+	}}
+	for i, name := range []string{"a.keys", "b.keys", "c.keys"} {
+		cp.Members[name] = checkpoint.Member{OID: uint32(i + 1), Columns: columns}
+	}
 	for _, c := range []struct {
-		table  uint32
-		column string
-		want   bool
-	}{{1, "value", false}, {1, "password", true}, {1, "jwt", true}, {2, "value", true}, {3, "value", true}} {
-		if got := secrets.Withholds(c.table, c.column, true); got != c.want {
-			t.Errorf("column %s of table %d: withheld is %t", c.column, c.table, got)
+		withheld bool // the checkpoint's setting
+		table    uint32
+		number   int16
+		column   string
+		want     bool
+	}{
+		{false, 1, 2, "password", true}, {true, 1, 2, "password", false}, {true, 1, 1, "value", true},
+		{true, 1, 3, "jwt", false}, {true, 2, 1, "value", false}, {true, 2, 2, "password", true},
+		{false, 3, 1, "value", false}, {false, 4, 1, "value", false},
+	} {
+		cp.Bindings.WithholdsSecrets = c.withheld
+		if got := New(Rules{}, cp).Secrets().WasSent(c.table, c.number, c.column); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
 		}
+	}
+	if b := New(Rules{}, cp).Bind(cp.Bindings); b.WithholdsSecrets || len(b.Secrets) > 0 {
+		t.Errorf("the bindings outlast the setting: %+v", b)
 	}
 }

@@ -61,7 +61,7 @@ func (f forest) wasCapturedAs(oid uint32, name string) bool {
 // New returns a Tracker that continues from a checkpoint. Call Refresh before anything else.
 func New(rules Rules, cp checkpoint.Checkpoint) *Tracker {
 	t := &Tracker{rules: rules}
-	t.secrets.tables, t.secrets.version = &t.state, &t.version
+	t.secrets.tables, t.secrets.rules, t.secrets.version = &t.state, &t.rules, &t.version
 	t.Restore(cp)
 	return t
 }
@@ -164,7 +164,7 @@ func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 			keep(oid, f.tables[oid])
 		}
 	}
-	if changed := t.secrets.bind(next, t.rules.WithholdSecrets); !changed && maps.Equal(kept, next.Tables) {
+	if changed := t.secrets.bind(next); !changed && maps.Equal(kept, next.Tables) {
 		return b
 	}
 	next.Tables = kept

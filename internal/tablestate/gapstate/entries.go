@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/outbox"
 )
@@ -51,15 +52,40 @@ func hashedEntryOf(o outbox.Options) hashedEntry {
 
 // UseEntries records the current settings of the outboxes. isFirst means that no row was sent with any others.
 func (s *State) UseEntries(o router.Options, now time.Time, isFirst bool) {
-	var entries []hashedEntry
-	for _, entry := range o.Outbox {
-		entries = append(entries, hashedEntryOf(entry))
-	}
-	hash := hashSettings(o.Prefix, entries, o.SkipsMarked)
-	if hash != s.Entries && !isFirst {
+	hash := hashEntries(o, noEntry)
+	// The default of binary-key was false. It changes no event, because a start is refused if it would.
+	isSame := s.Entries == hash || s.Entries == hashEntries(o, lacksBinaryKey)
+	if !isSame && !isFirst {
 		s.EntriesSince = now
 	}
 	s.Entries = hash
+}
+
+// MayHaveTextKeys reports whether the entries without binary-key may have sent bytea keys as text. b is the
+// checkpoint's.
+func (s *State) MayHaveTextKeys(o router.Options, b *checkpoint.Bindings) bool {
+	switch s.Entries {
+	case hashEntries(o, noEntry):
+		return false
+	case hashEntries(o, lacksBinaryKey), hashEntries(o, anyEntry):
+		return true
+	}
+	// The entries were edited too. Secrets have been withheld by default for as long as keys have been binary.
+	return b == nil || !b.WithholdsSecrets
+}
+
+func noEntry(outbox.Options) bool          { return false }
+func anyEntry(outbox.Options) bool         { return true }
+func lacksBinaryKey(o outbox.Options) bool { return o.BinaryKeyImplied }
+
+// hashEntries returns State.Entries as it would be if some entries had binary-key: false.
+func hashEntries(o router.Options, hasTextKeys func(outbox.Options) bool) string {
+	var entries []hashedEntry
+	for _, entry := range o.Outbox {
+		entry.BinaryKey = entry.BinaryKey && !hasTextKeys(entry)
+		entries = append(entries, hashedEntryOf(entry))
+	}
+	return hashSettings(o.Prefix, entries, o.SkipsMarked)
 }
 
 func hashSettings(settings ...any) string {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/outbox"
 )
@@ -14,6 +15,9 @@ func TestEachOptionOfAnOutboxCountsAsAnEdit(t *testing.T) {
 	var entry outbox.Options
 	var edit func(name string, v reflect.Value)
 	edit = func(name string, v reflect.Value) {
+		if name == "Options.BinaryKeyImplied" { // it changes no event
+			return
+		}
 		var s State
 		s.UseEntries(router.Options{Outbox: []outbox.Options{entry}}, time.Time{}, true)
 		switch v.Kind() {
@@ -39,4 +43,37 @@ func TestEachOptionOfAnOutboxCountsAsAnEdit(t *testing.T) {
 		}
 	}
 	edit("Options", reflect.ValueOf(&entry).Elem())
+}
+
+func TestTheDefaultOfBinaryKeyIsNoEdit(t *testing.T) {
+	entries := map[rune]outbox.Options{
+		't': {BinaryKey: true}, 'f': {}, '-': {BinaryKey: true, BinaryKeyImplied: true}, 'e': {Topic: "edited"},
+	}
+	file := func(kinds string) (o router.Options) {
+		for _, kind := range kinds {
+			o.Outbox = append(o.Outbox, entries[kind])
+		}
+		return o
+	}
+	for _, c := range []struct {
+		was, is                 string
+		withheld, text, wasEdit bool
+	}{
+		{was: "ff", is: "--", text: true},
+		{was: "ff", is: "f-", withheld: true, text: true},
+		{was: "tf", is: "t-", withheld: true, text: true},
+		{was: "ff", is: "t-", withheld: true, text: true, wasEdit: true},
+		{was: "tt", is: "--"},
+		{was: "ft", is: "f-"},
+		{was: "ff", is: "e-", text: true, wasEdit: true},
+		{was: "tt", is: "e-", withheld: true, wasEdit: true},
+	} {
+		var s State
+		s.UseEntries(file(c.was), time.Time{}, true)
+		text := s.MayHaveTextKeys(file(c.is), &checkpoint.Bindings{WithholdsSecrets: c.withheld})
+		s.UseEntries(file(c.is), time.Unix(1, 0), false)
+		if wasEdit := !s.EntriesSince.IsZero(); text != c.text || wasEdit != c.wasEdit {
+			t.Errorf("%+v: text keys %t, edited %t", c, text, wasEdit)
+		}
+	}
 }
