@@ -118,7 +118,7 @@ func TestFieldTableIsTheStructs(t *testing.T) {
 		for i := range typ.NumField() {
 			f := typ.Field(i)
 			at := join(path, f.Tag.Get("yaml"))
-			if at == "-" {
+			if f.Tag.Get("yaml") == "-" {
 				continue
 			}
 			inStructs[at] = true

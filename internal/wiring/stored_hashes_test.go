@@ -75,10 +75,10 @@ func TestAnUnchangedFileKeepsItsStoredHashes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var s gapstate.State
+			s := gapstate.State{Entries: c.entries}
 			s.UseRoutes(checkpoint.Checkpoint{}, spec.Router, time.Time{})
-			s.UseEntries(spec.Router, time.Time{}, true)
-			if s.Entries != c.entries || !slices.Equal(s.Routes, c.routes) {
+			s.UseEntries(spec.Router, time.Now(), false)
+			if !s.EntriesSince.IsZero() || !slices.Equal(s.Routes, c.routes) {
 				t.Errorf("entries and routes are %q, %#v; want %q, %#v", s.Entries, s.Routes, c.entries, c.routes)
 			}
 			if got, want := gapstate.HashFilters(file.Source.Rows), "1cebb6352087a618"; got != want {
