@@ -72,6 +72,7 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 				g.create("public", "parted", " PARTITION BY LIST (id)"), g.create("public", "excluded", ""),
 			}
 			tables[4].withheld = true
+			b.set("source.secrets", "send") // only the entries may hide a column
 			b.set("source.tables", []string{"*.*", "!public.excluded"})
 			b.set("source.columns", yamlMap{
 				"public.named": yamlMap{"exclude": []string{"named_pw"}}, "*.*": yamlMap{"exclude": []string{"worded_p?"}},

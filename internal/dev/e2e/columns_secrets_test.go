@@ -13,17 +13,20 @@ import (
 // The publication has all tables, so each row reaches the router with the DDL of its own transaction.
 func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, "the connector must send a secret before it moves to set 2")
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, iban text, note text);
 		INSERT INTO users VALUES (1, 'DE1'); CREATE PUBLICATION everything FOR ALL TABLES`)
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "everything")
+	if b.pg.Value("SELECT (current_setting('server_version_num')::int >= 180000)::text") == "true" {
+		b.pg.Exec("ALTER PUBLICATION everything SET (publish_generated_columns = stored)")
+	}
 	b.set("topics.schema-changes", "{prefix}.schemas")
 	warns := func(p *harness.Proc, text string) {
 		t.Helper()
 		harness.WaitFor(t, text, longTimeout, func() (bool, error) { return strings.Contains(b.warnings(p), text), nil })
 	}
 	exec := func(sql string) { b.pg.Exec(strings.ReplaceAll(sql, "?", secretText)) }
+	b.set("source.secrets", "send")
 	first := b.stream()
 	warns(first, "users.iban looks like a secret, and is sent in clear")
 	b.waitCatalogPoll(first, "polled")
@@ -34,11 +37,16 @@ func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 	begin := b.lsn("SELECT pg_logical_emit_message(true, 'begin', '')").String()
 	exec(`ALTER TABLE users ADD totp_secret text, ADD has_password bool; UPDATE users SET totp_secret = '?';
 		ALTER TABLE users RENAME totp_secret TO seed; INSERT INTO users VALUES (2, 'DE2', '', '?', true)`)
-	b.set("defaults", 2)
+	b.set("source.secrets", "withhold")
+	refused := b.start()
+	b.expectExit(refused, 4)
+	columns := yamlMap{"public.users": yamlMap{"include": []string{"*", "iban", "has_password"}}}
+	b.set("source.columns", columns)
 	second := b.stream()
-	warns(second, "users.iban looks like a secret, and stays in clear")
-	warns(second, "users.seed was named like a secret, and stays withheld")
-	exec(`CREATE TABLE hooks (id int PRIMARY KEY, "api key" text, body text); INSERT INTO hooks VALUES (1, '?');
+	warns(second, "users.seed is withheld, because it is new or renamed")
+	exec(`ALTER TABLE users ADD backup text; UPDATE users SET backup = seed;
+		CREATE TABLE hooks (id int PRIMARY KEY, "api key" text, body text,
+		loud text GENERATED ALWAYS AS ("api key" || '!') STORED); INSERT INTO hooks VALUES (1, '?');
 		INSERT INTO hooks VALUES (2, '?', repeat('x', 2000000)); DELETE FROM hooks WHERE id = 2`)
 	warns(second, "hooks.api key looks like a secret, and is withheld")
 	b.waitTable(second, "public.hooks", allRows)
@@ -60,13 +68,15 @@ func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 		remedy = b.waitAside(third, "public.sessions", "looks like a secret").Remedy
 		return strings.Contains(remedy, " to hide"), nil
 	})
-	columns, offered := yamlMap{}, remedy+"\n"+b.warnings(third)
-	for _, pattern := range []string{`add (public.sessions: .*) to hide`, `add (public.hooks: .*) to hide`} {
+	offered := remedy + "\n" + b.warnings(third)
+	for _, pattern := range []string{`add (public.sessions: .*) to hide`, `add (public.hooks: .*api key.*) to hide`} {
 		if err := yaml.Unmarshal([]byte(offeredLine(t, offered, pattern)), &columns); err != nil {
 			t.Fatal(err)
 		}
 	}
-	columns["public.users"] = yamlMap{"include": []string{"*", "iban", "pin"}, "exclude": []string{"factor"}}
+	columns["public.users"] = yamlMap{
+		"include": []string{"*", "iban", "has_password", "pin"}, "exclude": []string{"factor", "backup"},
+	}
 	b.stop(third)
 	b.set("source.columns", columns)
 	exec("ALTER TABLE users ADD pin int; UPDATE users SET pin = 4711")
@@ -78,7 +88,7 @@ func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 	if left := b.warnings(last); strings.Contains(left, "like a secret, and") {
 		t.Errorf("the file has decided, but the status warns: %s", left)
 	}
-	b.expectNoLeak(true, []*harness.Proc{second, replay, third, last}, secretText)
+	b.expectNoLeak(true, []*harness.Proc{refused, second, replay, third, last}, secretText)
 }
 
 // offeredLine returns the first group of a pattern in a remedy.
@@ -109,7 +119,7 @@ CREATE TABLE "no: #1" (ssn text PRIMARY KEY, "a*" text, "${HOME}" text, "null" t
 CREATE TABLE teams (id int PRIMARY KEY, color text, token text)`
 	const trial = "walrelay check -c c.yaml --migration m.sql --migration-timeout 1m"
 	u.write("m.sql", migration)
-	out := u.sh(0, trial, "public.users: {include: [region, diary]} to send")
+	out := u.sh(3, trial, "public.users: {include: [region, diary]} to send")
 	u.write("c.yaml", strings.NewReplacer(
 		"    - public.users\n", "    - public.users\n    - "+offeredLine(t, out, `add (\S+drafts") to leave`)+
 			"\n    - "+offeredLine(t, out, `or (\S+teams) to send`)+"\n",
@@ -141,7 +151,8 @@ func TestATrialWithoutACheckpointJudgesLikeARunningConnector(t *testing.T) {
 		{"CREATE TABLE offers (n int PRIMARY KEY, day date, salary int)", "looks like a copy", 3},
 		{"CREATE TABLE sessions (token text PRIMARY KEY)", "{mask: {token: sha256}, gone: [token]}", 3},
 		{"ALTER TABLE people RENAME salary TO wage", "stays hidden", 3},
-		{"ALTER TABLE people RENAME name TO secret", "people.secret looks like a secret, and is withheld", 0},
+		{"ALTER TABLE people RENAME name TO secret", "people.secret looks like a secret, and is withheld", 3},
+		{"ALTER TABLE people ADD wage int", `public.people: {include: ["*", wage]} to send`, 3},
 	} {
 		u.write("m.sql", c.migration)
 		u.sh(c.code, "walrelay check -c c.yaml --migration m.sql --migration-timeout 1m", c.says)

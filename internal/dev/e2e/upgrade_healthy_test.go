@@ -149,9 +149,9 @@ func (a *releasedApp) changeTopics() {
 	deliver("-renewed", 2)
 }
 
-// migrate adds a table with a secret that 0.10.0 does not withhold, and a partitioned table without a primary key.
+// migrate adds a table with a secret, and a partitioned table without a primary key.
 func (a *releasedApp) migrate() {
-	a.asApp(`CREATE TABLE api_keys (id int PRIMARY KEY, value text); INSERT INTO api_keys VALUES (1, 'k');
+	a.asApp(`CREATE TABLE api_keys (id int PRIMARY KEY, token text); INSERT INTO api_keys VALUES (1, 'k');
 CREATE TABLE days (day int) PARTITION BY RANGE (day); CREATE TABLE days_1 PARTITION OF days DEFAULT;
 ALTER TABLE days REPLICA IDENTITY FULL; ALTER TABLE days_1 REPLICA IDENTITY FULL`)
 	a.SQL(a.shWith(a.old, 3, "walrelay check --fix=sql"))
