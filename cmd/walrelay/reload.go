@@ -15,7 +15,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/config"
 )
@@ -28,8 +27,6 @@ const reloadCheckTimeout = 2 * time.Minute
 type reloader struct {
 	load  func() (config.Config, error)
 	check func(ctx context.Context, running, next config.Config) error
-	// clearColumns returns the columns that a configuration sends as they are, by table.
-	clearColumns func(ctx context.Context, c config.Config) (map[string][]string, error)
 	// build returns a connector that continues after previous, which is nil at the start.
 	build func(c config.Config, previous *instance) (*instance, error)
 
@@ -44,9 +41,9 @@ type reloader struct {
 	fileColumns map[string]config.Columns
 
 	// The result of the last SIGHUP, for the status.
-	last    atomic.Pointer[reloadOutcome]
-	pending atomic.Pointer[[]string]          // changed keys that need a restart
-	exposed atomic.Pointer[[]problem.Problem] // see findExposed
+	last          atomic.Pointer[reloadOutcome]
+	pending       atomic.Pointer[[]string] // changed keys that need a restart
+	columnsDiffer atomic.Bool              // see compareColumns
 }
 
 type reloadMetrics struct{ successful, pending prometheus.Gauge }
@@ -97,7 +94,7 @@ func (r *reloader) run(ctx context.Context, hangups <-chan os.Signal) error {
 				return errors.Join(err, buildErr)
 			}
 			r.use(*fallback, restored)
-			r.reject(ctx, err)
+			r.reject(err)
 			fallback = nil
 		default:
 			return err
@@ -122,7 +119,7 @@ func (r *reloader) runUntilReload(
 		case <-hangups:
 			var rejected error
 			if next, rejected = r.prepare(ctx, c); rejected != nil {
-				r.reject(ctx, rejected)
+				r.reject(rejected)
 			}
 		}
 	}
@@ -141,6 +138,7 @@ func (r *reloader) prepare(ctx context.Context, c *instance) (*reload, error) {
 		return nil, err
 	}
 	r.fileColumns = file.Source.Columns
+	r.compareColumns() // the check takes time, and a deployment must not migrate meanwhile
 	r.logs.addSecrets(file)
 	logWarnings(r.log, file)
 	merged, changes := r.config.Reload(file)
@@ -154,7 +152,6 @@ func (r *reloader) prepare(ctx context.Context, c *instance) (*reload, error) {
 		r.log.Warn().Str("key", key).Strs("because_of", changes.Restart).Msg(logmsg.ReloadNeedsRestart)
 	}
 	if len(changes.Applied) == 0 || slices.Equal(changes.Applied, []string{"log.level"}) {
-		r.findExposed(ctx, merged)
 		r.accept(reload{merged, c, changes.Applied})
 		return nil, nil
 	}
@@ -164,7 +161,6 @@ func (r *reloader) prepare(ctx context.Context, c *instance) (*reload, error) {
 	if c, err = r.build(merged, c); err != nil {
 		return nil, err
 	}
-	r.findExposed(ctx, merged) // while the old connector still streams
 	return &reload{merged, c, changes.Applied}, nil
 }
 
@@ -185,14 +181,15 @@ func (r *reloader) use(c config.Config, next *instance) {
 
 func (r *reloader) accept(next reload) {
 	r.use(next.config, next.connector)
+	r.compareColumns()
 	r.last.Store(&reloadOutcome{Time: time.Now(), Result: reloadAccepted, Applied: next.keys})
 	r.metrics.successful.Set(1)
 	always := r.log.Sample(nil) // the operator waits for this line, whatever the level
 	always.Info().Strs("applied", next.keys).Msg(logmsg.Reloaded)
 }
 
-func (r *reloader) reject(ctx context.Context, err error) {
-	r.findExposed(ctx, r.config)
+func (r *reloader) reject(err error) {
+	r.compareColumns()
 	r.last.Store(&reloadOutcome{Time: time.Now(), Result: reloadRejected, Reason: r.reasonOf(err)})
 	r.metrics.successful.Set(0)
 	r.log.Error().Err(err).Msg(logmsg.ReloadRejected)

@@ -1,21 +1,16 @@
 package main
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/wording"
-	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/polling"
@@ -88,18 +83,23 @@ func (r *reloader) ready() (role string, err error) {
 	return role, err
 }
 
-// problems reports that the last SIGHUP did not apply the whole file.
+// problems reports that the last SIGHUP did not apply the whole file. They hold no table, or one typo would stop them
+// all. They make the instance not ready, also as a standby, which would take over with the previous configuration.
 func (r *reloader) problems() (list []problem.Problem) {
+	add := func(text, remedy string) {
+		list = append(list, problem.Problem{Code: problem.Reload, Text: text, Remedy: remedy})
+	}
 	if last := r.last.Load(); last != nil && last.Result == reloadRejected {
-		list = problem.Warnings(problem.Reload, "configuration not reloaded, the previous one stays in effect: "+last.Reason)
-		list[0].Remedy = "correct that, and send SIGHUP again"
+		add("configuration not reloaded, the previous one stays in effect: "+last.Reason,
+			"correct that, or put the previous file back, and send SIGHUP again")
+	}
+	if r.columnsDiffer.Load() {
+		add("the file's source.columns is not in effect, so columns that it hides may still be sent",
+			"run no migration until a reload has applied it; restart if a changed key needs that")
 	}
 	if keys := r.pending.Load(); keys != nil && len(*keys) > 0 {
 		list = append(list, problem.Warnings(problem.Reload,
 			"changed keys are not in effect until you restart: "+strings.Join(*keys, ", "))...)
-	}
-	if exposed := r.exposed.Load(); exposed != nil {
-		list = append(list, *exposed...)
 	}
 	return list
 }
@@ -110,43 +110,9 @@ func (r *reloader) reasonOf(err error) string {
 	return wording.List(strings.Split(r.logs.secrets.Load().Replace(err.Error()), "\n"), maxLines)
 }
 
-// findExposed stores a problem for each table with columns that the file hides and inEffect sends. It asks the
-// database, because an entry may be a pattern, or misspelled.
-func (r *reloader) findExposed(ctx context.Context, inEffect config.Config) {
-	var found []problem.Problem
-	defer func() { r.exposed.Store(&found) }()
-	if len(r.fileColumns) == 0 || reflect.DeepEqual(r.fileColumns, inEffect.Source.Columns) {
-		return
-	}
-	sent, err := r.clearColumns(ctx, inEffect)
-	if err != nil {
-		found = problem.Warnings(problem.Reload, "the file's source.columns is not in effect, so columns that it hides "+
-			"may still be sent; cannot list them: "+r.reasonOf(err))
-	}
-	for _, table := range slices.Sorted(maps.Keys(sent)) {
-		columns := slices.DeleteFunc(sent[table], func(column string) bool { return !hides(r.fileColumns, table, column) })
-		if len(columns) == 0 {
-			continue
-		}
-		p := problem.Reload.About(table,
-			fmt.Sprintf("the file hides these columns of %s, but they are still sent: %s", table, problem.List(columns)))
-		p.Warning, p.Remedy = false, "correct the file and reload; or restart, if a changed key needs that"
-		found = append(found, p)
-	}
-}
-
-// hides reports whether an entry of source.columns hides a column.
-func hides(entries map[string]config.Columns, table, column string) bool {
-	return slices.ContainsFunc(glob.All(entries, table), func(c config.Columns) bool { return c.Hides(column) })
-}
-
-// clearColumns is check.ClearColumns for a configuration.
-func clearColumns(ctx context.Context, c config.Config) (map[string][]string, error) {
-	o, err := checkOptions(c, checkFlags{})
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, reloadCheckTimeout)
-	defer cancel()
-	return check.ClearColumns(ctx, o)
+// compareColumns notes whether the file's source.columns differs from the one in effect. Any difference counts, because
+// the file may hide a column that a migration is about to add.
+func (r *reloader) compareColumns() {
+	same := func(a, b config.Columns) bool { return reflect.DeepEqual(a, b) }
+	r.columnsDiffer.Store(!maps.EqualFunc(r.fileColumns, r.config.Source.Columns, same))
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/wiring"
 )
@@ -117,7 +119,7 @@ func TestTheStatusWarnsUntilTheFileIsInEffect(t *testing.T) {
 	c := &instance{poller: polling.New(polling.Options{Registerer: prometheus.NewRegistry()})}
 	r.use(running, c)
 	warnings := func() string { return strings.Join(r.report().Warnings, "\n") }
-	r.reject(t.Context(), errors.New("invalid: a-password"))
+	r.reject(errors.New("invalid: a-password"))
 	body, err := json.Marshal(r.status())
 	var shown statusOutput
 	var text strings.Builder
@@ -135,6 +137,57 @@ func TestTheStatusWarnsUntilTheFileIsInEffect(t *testing.T) {
 		r.load = func() (config.Config, error) { return step.file, nil }
 		if _, err := r.prepare(t.Context(), c); err != nil || warnings() != step.want {
 			t.Errorf("got %q, want %q: %v", warnings(), step.want, err)
+		}
+	}
+}
+
+func TestAnInstanceIsNotReadyWhileItsFileIsNotInEffect(t *testing.T) {
+	const start = "name: shop\nkafka: {brokers: ['k:9092']}\nsource:\n  dsn: postgres://u@db/shop\n"
+	const hiding = start + "  columns: {public.users: {exclude: [phone], gone: [phone]}}\n"
+	parse := func(text string) (config.Config, error) {
+		return config.Parse([]byte(text), func(string) (string, bool) { return "", false }, nil)
+	}
+	running, err := parse(start)
+	log, logs, logErr := newReloadableLogger(running, io.Discard)
+	if err := errors.Join(err, logErr); err != nil {
+		t.Fatal(err)
+	}
+	standby := &instance{ready: func() (string, error) { return phase.RoleStandby, nil }}
+	r := &reloader{
+		log: log, logs: logs, metrics: newReloadMetrics(prometheus.NewRegistry()),
+		build: func(config.Config, *instance) (*instance, error) { return standby, nil },
+	}
+	r.use(running, standby)
+	for _, step := range []struct {
+		name, file     string
+		refusal        error
+		ready, columns bool
+	}{
+		{name: "no YAML", file: "a: ["},
+		{name: "put back", file: start, ready: true},
+		{name: "a typo elsewhere", file: start + "tpyo: 1"},
+		{name: "a typo beside a coming column", file: hiding + "tpyo: 1", columns: true},
+		{name: "refused by the check", file: hiding, refusal: errors.New("refused"), columns: true},
+		{name: "only another key awaits a restart", file: start + "topics: {prefix: other}", ready: true},
+		{name: "the columns await a restart", file: hiding + "topics: {prefix: other}", columns: true},
+		{name: "applied", file: hiding, ready: true},
+	} {
+		r.load = func() (config.Config, error) { return parse(step.file) }
+		r.check = func(context.Context, config.Config, config.Config) error {
+			if !r.columnsDiffer.Load() {
+				t.Errorf("%s: the columns count as in effect during the check", step.name)
+			}
+			return step.refusal
+		}
+		if next, err := r.prepare(t.Context(), standby); err != nil {
+			r.reject(err)
+		} else if next != nil {
+			r.accept(*next)
+		}
+		problems, _ := problem.Texts(r.problems())
+		namesColumns := strings.Contains(strings.Join(problems, "\n"), "source.columns is not in effect")
+		if _, err := r.ready(); (err == nil) != step.ready || namesColumns != step.columns {
+			t.Errorf("%s: ready: %v; problems: %q", step.name, err, problems)
 		}
 	}
 }

@@ -92,7 +92,7 @@ func (a *app) run(ctx context.Context, f runFlags) error {
 		}
 	}()
 	r := &reloader{
-		load: a.readConfig, check: checkReload, clearColumns: clearColumns,
+		load: a.readConfig, check: checkReload, fileColumns: c.Source.Columns,
 		log: log, logs: logs, metrics: newReloadMetrics(registry),
 		build: func(c config.Config, previous *instance) (*instance, error) {
 			return a.newInstance(c, f, from, log, previous, &watch, repairs)

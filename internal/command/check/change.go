@@ -98,24 +98,3 @@ func (s *recordedStart) tableTopics(o *Options) map[string]bool {
 	}
 	return topics
 }
-
-// ClearColumns returns the columns that a configuration sends as they are, by table.
-func ClearColumns(ctx context.Context, o Options) (map[string][]string, error) {
-	o.Columns, o.skipRows = true, true
-	report, summary := Run(ctx, o)
-	listed := summary != nil && summary.Columns != nil
-	if at := slices.IndexFunc(report, func(f Finding) bool { return f.Status == Problem }); !listed && at >= 0 {
-		return nil, errors.New(report[at].Message)
-	} else if !listed { // no table is selected
-		return nil, nil
-	}
-	columns := map[string][]string{}
-	for _, t := range summary.Columns {
-		for _, c := range t.Columns {
-			if c.Treatment == treatedClear {
-				columns[t.Table] = append(columns[t.Table], c.Name)
-			}
-		}
-	}
-	return columns, nil
-}

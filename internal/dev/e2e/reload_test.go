@@ -150,14 +150,14 @@ func TestATableThatAwaitsItsFileNeverBreaksWrites(t *testing.T) {
 	s.shows("is published, but", false)
 }
 
-func TestTheStatusNamesTheColumnsThatAReloadHasNotHidden(t *testing.T) {
+func TestAnInstanceIsNotReadyUntilAReloadHasHiddenTheColumns(t *testing.T) {
 	t.Parallel()
 	s := startTableShop(t)
-	const exposed = "of public.orders, but they are still sent: note"
+	const exposed = "source.columns is not in effect"
 	hiding := s.file("tables: [public.orders]", "columns: {'public.*': {exclude: ['no*']}}")
 	s.hangUp(s.file("tables: [public.orders]", "columns: {public.orders: {exclude: [ntoe]}}"), logmsg.ReloadRejected)
-	s.contains(s.get("/status"), `"last_reload"`, `"rejected"`, "ntoe")
-	s.shows("still sent", false)
+	s.contains(s.get("/status"), `"last_reload"`, `"rejected"`, "ntoe", exposed)
+	s.contains(s.get("/readyz"), `"ready":false`, "ntoe")
 	s.hangUp(strings.Replace(hiding, "create: false", "create: false, routes: [{match: 'public.orders', topic: missing}]", 1),
 		logmsg.ReloadRejected)
 	s.contains(s.get("/status"), exposed, "topic missing")
@@ -169,7 +169,7 @@ func TestTheStatusNamesTheColumnsThatAReloadHasNotHidden(t *testing.T) {
 
 	// A table that is set aside does not hold the column back.
 	s.hangUp(strings.Replace(hiding, "[public.orders]", "[public.orders, public.refunds]", 1), logmsg.Reloaded)
-	s.shows("still sent", false)
+	s.shows(exposed, false)
 	s.running.WaitLog(longTimeout, exactMessage(logmsg.TableReconfigured), harness.Field("table", "public.orders"))
 }
 
