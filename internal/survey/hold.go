@@ -159,6 +159,8 @@ func (f Failure) SetAside() (SetAside, bool) {
 	case ok:
 	case stop != nil && stop.Reason == router.ReasonIncompatible && f.Incompatible:
 		a = SetAside{Reason: stop.Err.Error(), Remedy: advise.IncompatibleSchema, passing: true}
+	case errors.Is(f.Err, registry.ErrEncryption):
+		a = SetAside{Reason: f.Err.Error(), Remedy: "exclude the columns and reload, or disable the rule", passing: true}
 	case errors.Is(f.Err, schema.ErrUnavailable) && !errors.Is(f.Err, registry.ErrNeverReached):
 		a = SetAside{Reason: f.Err.Error(), Remedy: "make the schema registry available", passing: true}
 	default:

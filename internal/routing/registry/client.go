@@ -91,12 +91,14 @@ func (c *Client) Register(subject string, codec *schema.Codec) (schema.Version, 
 	var v schema.Version
 	err := c.call("register under subject "+subject, func(cl api) (err error) {
 		ctx := context.Background() // a stop must not fail the current change
-		if v, err = c.find(ctx, cl, subject, codec); err == nil && v.ID == 0 {
-			if v, err = cl.add(ctx, subject, v); err == nil {
-				c.o.Logger.Info().Str("subject", subject).Int("id", v.ID).Msg("schema registered")
-			}
+		if v, err = c.findWritable(ctx, cl, subject, codec); err != nil || v.ID != 0 {
+			return err
 		}
-		return err
+		if v, err = cl.add(ctx, subject, v); err != nil {
+			return err
+		}
+		c.o.Logger.Info().Str("subject", subject).Int("id", v.ID).Msg("schema registered")
+		return checkEncryption(ctx, cl, subject, v)
 	})
 	if !errors.Is(err, schema.ErrUnavailable) {
 		c.unfinished.Delete(subject)
@@ -129,11 +131,20 @@ func (c *Client) find(ctx context.Context, cl api, subject string, codec *schema
 	return v, err
 }
 
+// findWritable is find for a version that is to be used for records.
+func (c *Client) findWritable(ctx context.Context, cl api, subject string, codec *schema.Codec) (schema.Version, error) {
+	v, err := c.find(ctx, cl, subject, codec)
+	if err == nil || errors.Is(err, schema.ErrIncompatible) { // a rejection may become a dead letter
+		err = cmp.Or(checkEncryption(ctx, cl, subject, v), err)
+	}
+	return v, err
+}
+
 // Check reports whether Register would succeed.
 func (c *Client) Check(subject string, codec *schema.Codec) error {
 	err := c.call("check subject "+subject, func(cl api) error {
 		ctx := context.Background()
-		v, err := c.find(ctx, cl, subject, codec)
+		v, err := c.findWritable(ctx, cl, subject, codec)
 		if err != nil || v.ID != 0 || c.o.Compatibility == levelNone {
 			return err
 		}
@@ -180,7 +191,7 @@ func (c *Client) call(what string, requests func(api) error) error {
 			break
 		}
 	}
-	if err == nil || errors.Is(err, schema.ErrIncompatible) || errors.Is(err, schema.ErrUnreadable) {
+	if isAnswer(err) {
 		c.reached.Store(true)
 		return err
 	}
@@ -208,9 +219,15 @@ func (c *Client) call(what string, requests func(api) error) error {
 	return fmt.Errorf("%w at %s: %s: %.400s; %s", kind, cmp.Or(c.o.URL, "AWS Glue"), what, cause, next)
 }
 
+// isAnswer reports whether the requests that ended with err have had their answers.
+func isAnswer(err error) bool {
+	return err == nil || errors.Is(err, schema.ErrIncompatible) || errors.Is(err, schema.ErrUnreadable) ||
+		errors.Is(err, ErrEncryption)
+}
+
 // isNodeFault reports whether another node of the registry may do better.
 func isNodeFault(err error) bool {
-	if err == nil || errors.Is(err, schema.ErrIncompatible) || errors.Is(err, schema.ErrUnreadable) {
+	if isAnswer(err) {
 		return false
 	}
 	status := responseOf(err).StatusCode
