@@ -72,6 +72,9 @@ func (f *finder) newRowTarget(ctx context.Context, table snapshot.Table) (_ *row
 	t.convertKey = t.form.KeyConverter()
 	var keyColumns []int
 	keyColumns, t.unhidden = t.form.Columns()
+	if err := t.distrustReusedNames(ctx); err != nil {
+		return nil, err
+	}
 	q := rowQuery{rel: t.rel, omitted: f.probe.Omitted(t.rel), limit: maxRows}
 	if q.condition, err = t.readKey(ctx, keyColumns); err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/verify"
@@ -14,12 +15,18 @@ import (
 // visible decides what is shown of a table's records. One may be older than the rule that hides a column, and have
 // that column under any former name. So a value is shown only if it is known to be harmless:
 //
-//  1. its column is sent in full today, or is a field that the format adds;
+//  1. its column is sent in full today under a name that no hidden column may have had, or is a field that the format
+//     adds;
 //  2. or the current row or key has the same value there, such as a mask.
 type visible struct {
 	format   verify.Format
 	unhidden []string
 	current  [][]byte // JSON objects
+
+	// Records from before readAt may be those of a replaced table. There, a hidden column may have had the name of any
+	// that follows it now, which shifted lists.
+	readAt  checkpoint.LSN
+	shifted []string
 }
 
 func (v visible) hides(column string) bool {
@@ -55,6 +62,9 @@ func (v visible) record(r *kgo.Record) Record {
 	e, ok := v.format.Parse(r.Value)
 	if !ok {
 		return shown
+	}
+	if at, _, _, _ := checkpoint.ParseHeader(shown.Position); at < v.readAt { // without the header, at is 0
+		v.unhidden = slices.DeleteFunc(slices.Clone(v.unhidden), func(c string) bool { return slices.Contains(v.shifted, c) })
 	}
 	before, after := v.row(e.Before, &shown.Withheld), v.row(e.After, &shown.Withheld)
 	shown.text = tail.Row(before, after)
