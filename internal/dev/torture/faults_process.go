@@ -177,8 +177,9 @@ func reloadWrongFile(w *world, d dice) bool {
 		w.mayExit = refused
 	}
 	w.spoilConfig(d)
-	defer w.writeConfig()
-	return w.hangUp(logmsg.ReloadRejected)
+	rejected := w.hangUp(logmsg.ReloadRejected)
+	w.writeConfig()
+	return w.hangUp(logmsg.Reloaded) && rejected // until then, no instance is ready
 }
 
 func refused(in *instance) bool { return in.ExitCode() == 2 || in.ExitCode() == 4 }
