@@ -181,6 +181,7 @@ func (a *app) newInstance(
 	o.Series, o.Kafka.Hooks = tables, kafka.ClientMetrics(tables)
 	o.Producer.Client.Hooks = o.Kafka.Hooks
 	o.UntilCaughtUp, o.Takeover = f.untilCaughtUp, f.takeover
+	o.HideValues = c.Admin.Token.IsZero()
 	if o.Risks, err = newRiskWatch(c, o); err != nil {
 		return nil, err
 	}

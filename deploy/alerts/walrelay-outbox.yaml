@@ -30,12 +30,12 @@ groups:
 
       - alert: WalrelayEventWaits
         # The series exists only while an event waits. The instances of a connector take turns at that event.
-        expr: min by (namespace, job, connector, outbox, event, reason, topic) (walrelay_event_wal_limit_seconds)
+        expr: min by (namespace, job, connector, outbox, reason, topic) (walrelay_event_wal_limit_seconds)
         for: 1m
         labels: {severity: page}
         annotations:
           summary: >-
-            Event {{ $labels.event }} of {{ $labels.outbox }} cannot be delivered
+            An event of {{ $labels.outbox }} cannot be delivered
             ({{ $labels.reason }}{{ with $labels.topic }}, topic {{ . }}{{ end }})
           description: >-
             What follows it waits too.

@@ -56,6 +56,8 @@ type Spec struct {
 
 	Accept problem.Accept
 	Risks  RiskWatch // may be nil
+	// HideValues keeps the values of rows out of the status, because anybody may read it.
+	HideValues bool
 
 	SpoolLimit     int64 // source.spool-limit
 	CatchUpReaders int   // source.catch-up.readers
@@ -75,10 +77,13 @@ func (s Spec) WatchRisks(ctx context.Context, client *kafka.Client, inUse *kafka
 	}
 }
 
-// WithRisks returns list and the findings of s.Risks, as the status shows them under s.Accept.
+// WithRisks returns list and the findings of s.Risks, as the status shows them under s.Accept and s.HideValues.
 func (s Spec) WithRisks(list []problem.Problem) []problem.Problem {
 	if s.Risks != nil {
 		list = slices.Concat(list, s.Risks.Problems())
+	}
+	if s.HideValues {
+		list = withoutValues(list)
 	}
 	return s.Accept.Apply(list)
 }

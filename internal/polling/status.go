@@ -51,6 +51,9 @@ func (p *Poller) Status(own ...problem.Problem) Status {
 		s.Tables = append(s.Tables, TableStatus{Table: w.Table, Pending: w.Rows, OldestSeconds: w.Oldest})
 		s.LagSeconds = max(s.LagSeconds, w.Oldest)
 	}
+	if p.o.HideValues {
+		s.WaitingEvent.HideValues()
+	}
 	s.Report = problem.NewReport(p.o.WithRisks(list))
 	return s
 }

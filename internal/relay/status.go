@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/base/rowvalue"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
@@ -77,6 +79,9 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 	s.Recoveries, own = gaps.Recoveries, slices.Concat(own, gaps.Problems())
 	own = slices.Concat(s.WaitingEvent.Problems(), own, r.pending.Warnings(r.status.committedLSN()), s.Replay.Problems())
 	list := slices.Concat(own, ended, r.status.problems(), r.tables.Stalls(), r.tables.Stale())
+	if r.o.HideValues {
+		s.hideValues(now)
+	}
 	s.Describe(r.o.WithRisks(list), now)
 	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == phase.Streaming {
 		p := problem.Problem{Code: problem.Refused, Text: refusal.What, Advice: problem.Advice{Remedy: refusal.Remedy}}
@@ -85,6 +90,25 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 		s.NothingCaptured, s.Problems, s.Details = true, append(s.Problems, p.Text), append(s.Details, p)
 	}
 	return s
+}
+
+// hideValues removes the values of rows from the fields other than the Report.
+func (s *Status) hideValues(now time.Time) {
+	s.WaitingEvent.HideValues()
+	for i := range s.Audit {
+		s.Audit[i].HideValues(now)
+	}
+	for i := range s.SetAside {
+		s.SetAside[i].Reason = rowvalue.HideKnown(s.SetAside[i].Reason)
+	}
+	if s.Snapshot != nil {
+		s.Snapshot = new(*s.Snapshot) // it is shared
+		s.Snapshot.Tables = maps.Clone(s.Snapshot.Tables)
+		for name, t := range s.Snapshot.Tables {
+			t.Stall = rowvalue.HideKnown(t.Stall)
+			s.Snapshot.Tables[name] = t
+		}
+	}
 }
 
 // Describe sets the fields that follow from list, s.SetAside and s.Audit.

@@ -381,17 +381,17 @@ tests:
   - name: an event waits for its topic at two instances
     interval: 1m
     input_series:
-      - series: 'walrelay_event_wal_limit_seconds{instance="a", outbox="public.outbox", event="7", reason="route", topic="t"}'
+      - series: 'walrelay_event_wal_limit_seconds{instance="a", outbox="public.outbox", reason="route", topic="t"}'
         values: 7200x5 stale
-      - series: 'walrelay_event_wal_limit_seconds{instance="b", outbox="public.outbox", event="7", reason="route", topic="t"}'
+      - series: 'walrelay_event_wal_limit_seconds{instance="b", outbox="public.outbox", reason="route", topic="t"}'
         values: 7300x5 stale
     alert_rule_test:
       - eval_time: 2m
         alertname: WalrelayEventWaits
         exp_alerts:
-          - exp_labels: {severity: page, outbox: public.outbox, event: "7", reason: route, topic: t}
+          - exp_labels: {severity: page, outbox: public.outbox, reason: route, topic: t}
             exp_annotations:
-              summary: Event 7 of public.outbox cannot be delivered (route, topic t)
+              summary: An event of public.outbox cannot be delivered (route, topic t)
               description: >-
                 What follows it waits too. The slot reaches its WAL limit in 2h 0m 0s.
                 Provide the topic, ACL or size limit that walrelay status names, or correct the file.

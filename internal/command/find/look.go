@@ -195,7 +195,7 @@ func (f *finder) waitingEvent(ctx context.Context) outcome {
 		return outcome{}
 	}
 	out := outcome{Waiting, "it may wait behind another event: " + event.Text, event.Problems()[0].Remedy}
-	if event.Outbox == f.answer.Table && event.ID == f.o.Event {
+	if event.Is(f.answer.Table, f.o.Event) {
 		out.reason = event.Text
 	}
 	return out

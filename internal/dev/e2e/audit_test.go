@@ -112,7 +112,7 @@ CREATE TABLE expiring (LIKE calm INCLUDING ALL);
 INSERT INTO expiring SELECT * FROM calm WHERE id <= 20;
 CREATE TABLE users (email text PRIMARY KEY);
 INSERT INTO users VALUES ('ada@example.com')`)
-	b.set("audit", map[string]any{"enabled": true, "budget": "50%"})
+	b.set("audit", map[string]any{"repair": false, "interval": "0s", "budget": "50%"})
 	b.set("topics.config", map[string]any{"cleanup.policy": "delete", "retention.ms": "86400000"})
 	b.set("source.columns", map[string]any{"public.users": map[string]any{"mask": map[string]any{"email": "sha256"}}})
 	p := b.stream()
@@ -124,14 +124,22 @@ INSERT INTO users VALUES ('ada@example.com')`)
 	b.expire(b.topic("expiring"))
 
 	s := b.waitAudit(p, "public.calm", "differences", func(s audit.TableStatus) bool { return len(s.Differences) == 3 })
-	for _, want := range []string{"missing 1, extra 1, differing 1", `{"id":999999}`, "verify --repair"} {
+	for _, want := range []string{"missing 1, extra 1, differing 1", "verify --repair"} {
 		if !strings.Contains(s.Summary, want) {
 			t.Errorf("the summary %q lacks %q", s.Summary, want)
 		}
 	}
-	s = b.waitAudit(p, "public.users", "a difference", func(s audit.TableStatus) bool { return len(s.Examples) > 0 })
-	if strings.Contains(fmt.Sprint(s), "eve@") {
-		t.Errorf("the status shows a masked column: %+v", s)
+	if strings.Contains(fmt.Sprint(s), "999999}") {
+		t.Errorf("without a token, the status shows a key: %+v", s)
+	}
+	b.waitAudit(p, "public.users", "a difference", func(s audit.TableStatus) bool { return len(s.Differences) > 0 })
+	for _, table := range []string{"public.calm", "public.users"} {
+		keys := p.WaitLog(longTimeout, harness.Field("table", table), func(l harness.Line) bool {
+			return strings.Contains(l.Field("differences"), "such as")
+		}).Field("differences")
+		if strings.Contains(keys, "eve@") || table == "public.calm" && !strings.Contains(keys, `{"id":999999}`) {
+			t.Errorf("the log must have the keys, except a masked one: %s", keys)
+		}
 	}
 	if s = b.waitEqual(p, "public.expiring"); s.Unchecked != 20 || strings.Contains(s.Summary, "equal") {
 		t.Errorf("after retention: %+v, want 20 unchecked rows, and no claim of equality", s)
@@ -139,7 +147,7 @@ INSERT INTO users VALUES ('ada@example.com')`)
 	b.expectRepairs(b.topic("calm"))
 
 	b.stop(p)
-	b.set("audit", map[string]any{"repair-limit": 3})
+	b.set("audit", map[string]any{"enabled": false, "repair-limit": 3})
 	p = b.stream()
 	if _, code, said := b.verify(p, "--repair", "--table", "expiring"); code != 3 || !strings.Contains(said, "audit.repair-limit") {
 		t.Errorf("above the limit: exit code %d: %s", code, said)

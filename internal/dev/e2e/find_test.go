@@ -173,6 +173,19 @@ func TestFindExplainsEachRowAndShowsNothingHidden(t *testing.T) {
 		findAnswer{t: t, output: out}.hides("card-2", "mail-2")
 	}
 	c.find(find.DeadLetter, "orders 3").hides("card-3", "mail-3", "max.message.bytes")
+
+	// Another column takes that name: a new one, an older one, and one of a table that replaces this one.
+	for _, sql := range []string{
+		"ALTER TABLE orders ADD card text",
+		"ALTER TABLE orders DROP card; ALTER TABLE orders RENAME big TO card",
+		`CREATE TABLE next (LIKE orders INCLUDING ALL); DROP TABLE orders; ALTER TABLE next RENAME TO orders;
+		ALTER PUBLICATION walrelay_` + c.name + " ADD TABLE orders",
+	} {
+		c.pg.Exec(sql)
+		p := harness.StartProgram(t, harness.Binary(t), nil, "find", "-c", c.configFile(), "orders", "2", "-n", "9")
+		p.Wait(longTimeout)
+		findAnswer{t: t, output: p.Stdout() + p.Stderr()}.says("paid-2").hides("card-2")
+	}
 }
 
 func TestFindSaysThatAValueWasTrimmed(t *testing.T) {
@@ -426,7 +439,7 @@ func TestFindNamesTheEventThatWaits(t *testing.T) {
 		file := harness.WriteConfig(s.t, strings.Replace(s.config, "127.0.0.1:0", s.admin, 1))
 		runFind(s.t, file, find.Delivered, "outbox --event 1")
 		runFind(s.t, file, find.Waiting, "outbox --event 2").says("oversize", "outbox skip").hides("behind")
-		runFind(s.t, file, find.Waiting, "outbox --event 3").says(`behind another event: event \"2\"`)
+		runFind(s.t, file, find.Waiting, "outbox --event 3").says(`behind another event: event (hidden)`)
 		s.command(0, "outbox skip --yes --addr "+s.admin+" --event "+event.Token)
 		s.has("good", "1 3")
 		runFind(s.t, file, find.DeadLetter, "outbox --event 2").says("oversize", "--repair")

@@ -89,7 +89,7 @@ func TestASkippedEventOutlivesItsDeadLetter(t *testing.T) {
 		s.start()
 		s.waitsAt("1")
 		s.config = strings.Replace(s.config, "127.0.0.1:0", s.admin, 1)
-		s.command(4, "verify --timeout 1s", `the connector waits, because event "1"`)
+		s.command(4, "verify --timeout 1s", `the connector waits, because event (hidden)`)
 		s.command(0, "outbox skip --yes")
 		s.shows("dead letters: 1", true)
 		s.expire("dead-letter")

@@ -4,11 +4,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/walrelay/walrelay/internal/base/rowvalue"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 )
@@ -109,7 +111,14 @@ func (s *eventShop) waitsAt(id string) (event waiting.Status) {
 		}
 		err := json.Unmarshal([]byte(s.get("/status")), &status)
 		event = status.Event
-		return event.ID == id, err
+		switch {
+		case id == "" || event.Token == "":
+			return id == event.Token, err
+		case waiting.IsCopy(event.Reason): // its token names only the transaction, but the log has the id
+			logged, _ := json.Marshal(strings.Replace(event.Text, rowvalue.Hidden, strconv.Quote(id), 1))
+			return strings.Contains(s.running.Stderr(), strings.Trim(string(logged), `"`)), err
+		}
+		return event.Is(event.Outbox, id), err
 	})
 	return event
 }
@@ -146,7 +155,7 @@ func TestAnEventWaitsUntilItsRemedyIsApplied(t *testing.T) {
 		s.start()
 		event := s.waitsAt("2")
 		s.has("good", "1")
-		s.contains(s.get("/metrics"), `walrelay_event_wal_limit_seconds{event="2"`)
+		s.contains(s.get("/metrics"), `walrelay_event_wal_limit_seconds{outbox=`)
 		s.command(1, "status --addr "+s.admin, s.Name+".late", "--event "+event.Token)
 		applyRemedy()
 		s.waitsAt("4")
@@ -165,7 +174,12 @@ func TestOnlyTheSkippedEventsBecomeDeadLetters(t *testing.T) {
 		s.emit(1, "not valid", "good", "not valid", "good", "nor this", "good")
 		s.start()
 		first := s.waitsAt("1")
-		s.command(2, "outbox skip --addr "+s.admin, `event "1"`, "not confirmed")
+		for _, path := range []string{"/status", "/page/state", "/metrics", "/readyz", "/healthz"} {
+			if body := s.get(path); strings.Contains(body, "not valid") {
+				s.t.Errorf("without a token, %s shows a value of the row: %s", path, body)
+			}
+		}
+		s.command(2, "outbox skip --addr "+s.admin, "event (hidden)", "not confirmed")
 		s.command(2, "outbox skip --event 1", "is no token")
 		s.running.Term()
 		if code := s.running.Wait(longTimeout); code != 0 {
@@ -177,7 +191,7 @@ func TestOnlyTheSkippedEventsBecomeDeadLetters(t *testing.T) {
 		s.has("dead-letter", "1")
 		skip := "outbox skip --yes --addr " + s.admin
 		s.command(1, skip+" --event "+first.Token, "another event waits")
-		s.command(0, skip+" --all", `event "3"`)
+		s.command(0, skip+" --all", "event (hidden)")
 		s.waitsAt("")
 		s.has("good", "2 4 6")
 		s.command(1, skip, "no event waits")

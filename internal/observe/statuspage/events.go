@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/base/rowvalue"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -76,14 +77,17 @@ func (e *Events) add(list *[]event, v event, replaces func(event) bool) {
 	}), v), maxEvents)
 }
 
-// lists returns copies. An error of PostgreSQL may quote a row, so an unprotected page gets only the causes that
-// /status has shown too.
+// lists returns copies. An error may quote a row, so an unprotected page gets only the causes that the status has
+// shown too, without their values.
 func (e *Events) lists(protected bool) (errors, dead []event) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, v := range e.errors {
 		if !protected && v.Detail != "" && v.Text != logmsg.SessionRestart && v.Text != logmsg.PollingRestart {
 			v.Detail = "The cause is in the log. Set admin.token to see it here."
+		}
+		if !protected {
+			v.Text, v.Detail = rowvalue.Hide(v.Text), rowvalue.Hide(v.Detail)
 		}
 		errors = append(errors, v)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/base/rowvalue"
 	"github.com/walrelay/walrelay/internal/base/units"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/replication"
@@ -71,6 +73,21 @@ func (s *Status) Problems() []problem.Problem {
 	}}
 }
 
+// HideValues removes the event's id, and the values that its cause quotes. s may be nil.
+func (s *Status) HideValues() {
+	if s != nil {
+		s.ID, s.Text, s.brief = "", rowvalue.Hide(s.Text), rowvalue.Hide(s.brief)
+	}
+}
+
+// Is reports whether s is about this event. The token tells that if the id is hidden.
+func (s *Status) Is(outbox, id string) bool {
+	if s.ID != "" {
+		return s.Outbox == outbox && s.ID == id
+	}
+	return strings.HasPrefix(s.Token, digest(outbox, s.Position+" "+id))
+}
+
 // Wait returns s for the repeated lines of the log.
 func (s *Status) Wait() phase.Wait {
 	return phase.Wait{Code: problem.EventWaits, Message: logMessage, Since: s.Since, Cause: s.Problems()[0].String()}
@@ -95,7 +112,7 @@ func NewBoard(reg prometheus.Registerer, log zerolog.Logger) *Board {
 			"How long an event that cannot be delivered has waited; 0 if none waits.", nil, nil),
 		walLimit: prometheus.NewDesc("walrelay_event_wal_limit_seconds",
 			"Only while an event waits: time until the slot exceeds max_slot_wal_keep_size; +Inf without an estimate.",
-			[]string{"outbox", "event", "reason", "topic"}, nil),
+			[]string{"outbox", "reason", "topic"}, nil),
 	}
 	if reg != nil {
 		reg.MustRegister(b)
@@ -196,5 +213,5 @@ func (b *Board) Collect(to chan<- prometheus.Metric) {
 		left = *s.WALLimitSeconds
 	}
 	to <- prometheus.MustNewConstMetric(b.seconds, prometheus.GaugeValue, time.Since(s.Since).Seconds())
-	to <- prometheus.MustNewConstMetric(b.walLimit, prometheus.GaugeValue, left, s.Outbox, s.ID, s.Reason, s.Topic)
+	to <- prometheus.MustNewConstMetric(b.walLimit, prometheus.GaugeValue, left, s.Outbox, s.Reason, s.Topic)
 }

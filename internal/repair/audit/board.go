@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/walrelay/walrelay/internal/base/rowvalue"
 )
 
 // TableStatus is what the audit knows about one table. Its maps and slices must not be modified.
@@ -120,6 +122,15 @@ func (s *TableStatus) summarize(now time.Time) string {
 		add("repaired at %s: %s", clock(r.At, now), describe(r.Differences, r.Examples))
 	}
 	return strings.Join(parts, "; ")
+}
+
+// HideValues removes the examples, and the values that an error quotes.
+func (s *TableStatus) HideValues(now time.Time) {
+	s.Examples, s.Problem = nil, rowvalue.Hide(s.Problem)
+	if r := s.Repaired; r != nil {
+		s.Repaired = &Repaired{At: r.At, Differences: r.Differences}
+	}
+	s.Summary = s.summarize(now)
 }
 
 // rank puts the tables that need attention first.
