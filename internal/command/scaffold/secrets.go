@@ -26,9 +26,6 @@ func (d *Draft) ChooseColumns(ctx context.Context, conn *replication.Conn) error
 	if err != nil {
 		return err
 	}
-	if err := markGenerated(ctx, conn, columns); err != nil {
-		return err
-	}
 	for _, t := range tables {
 		for i, c := range columns[t.oid] {
 			columns[t.oid][i].Key = c.Key || slices.Contains(t.Key, c.Name) // see keysYAML

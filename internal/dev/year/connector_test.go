@@ -5,6 +5,7 @@ package year
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -95,6 +96,9 @@ func (c *connector) hide(table, column string) {
 		columns := under(file, "source", "columns", table)
 		excluded, _ := columns["exclude"].([]any)
 		columns["exclude"] = append(excluded, column)
+		if included, ok := columns["include"].([]any); ok {
+			columns["include"] = slices.DeleteFunc(included, func(name any) bool { return name == column })
+		}
 	})
 	c.stop()
 	c.restart()
