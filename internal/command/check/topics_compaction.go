@@ -90,6 +90,6 @@ func (k *cluster) checkTableCompaction(name string, t topic, erases bool) {
 		f.Remedy = "do not compact it yet, because that would erase large values; first " + wholeRowsRemedy
 	default:
 		f.Message += "; retention removes its rows; after the change, walrelay sends its tables again " +
-			"(docs/upgrade.md#move-to-set-2)"
+			"(docs/upgrade.md#compact-existing-topics)"
 	}
 }

@@ -54,6 +54,7 @@ func (b *bench) withJob(ctx context.Context, table string, f func(*job) error) e
 		"name": j.name, "source.dsn": b.db.dsn, "source.slot": j.name, "source.tables": []string{"public." + table},
 		"source.publication": "bench", "source.publication-mode": "existing", "snapshot.mode": "never",
 		"kafka.brokers": []string{b.kafka.addr}, "admin.listen": "", "log.level": "warn",
+		"topics.config": settings{"cleanup.policy": "delete"}, // as broker.createTopics makes them
 	}
 	if err := f(j); err != nil {
 		return err

@@ -51,7 +51,7 @@ func TestARowThatDebeziumCompressedIsAProblemUntilItsTopicHasRoom(t *testing.T) 
 		"producer.override.compression.type": "gzip", "producer.override.max.request.size": "3000000",
 	})
 	h.pg.Exec("ALTER TABLE t ADD body text; CREATE TABLE later (id int PRIMARY KEY, body text)")
-	h.kafka.CreateTopic(t, h.name+".public.t", 1)
+	h.kafka.CreateTopic(t, h.name+".public.t", 1, "cleanup.policy", "compact")
 	h.createSlot()
 	fix := regexp.MustCompile(`kafka-configs.sh .*`).FindString(h.translateOnly(3, "max.request.size"))
 	h.must(hosting.RunKafkaScript(t.Context(), kadm.NewClient(h.kafka.Client(t)), fix))
