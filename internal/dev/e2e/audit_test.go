@@ -86,10 +86,15 @@ func TestTheAuditRepairsDamageAndNothingElse(t *testing.T) {
 			for path, value := range settings {
 				b.set(path, value)
 			}
-			b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%"})
+			b.set("audit", map[string]any{"interval": "0", "budget": "50%"})
 			p := b.stream()
 			w := b.write(2, 30*time.Millisecond, verifyStep)
 			b.damage(p, "calm")
+			b.waitAudit(p, "public.calm", "the added row to stay", func(s audit.TableStatus) bool {
+				return len(s.Differences) == 1 && strings.Contains(s.Advice, "another program")
+			})
+			b.expectRepairs(b.topic("calm"), `{"id":1}`, `{"id":2}`)
+			b.expectVerified(p, "--repair", "--table", "calm")
 			b.waitEqual(p, "public.calm", "public.t")
 			w.end()
 			b.waitEqual(p, append(slices.Clone(verifyTableNames), "public.calm")...)
@@ -100,7 +105,6 @@ func TestTheAuditRepairsDamageAndNothingElse(t *testing.T) {
 					t.Errorf("%s is %v", series, n)
 				}
 			}
-			b.expectVerified(p, "--table", "calm")
 		})
 	}
 }
@@ -157,7 +161,7 @@ INSERT INTO users VALUES ('ada@example.com')`)
 	b.expectRepairs(b.topic("expiring"))
 }
 
-func TestTheAuditWithoutSnapshotsKeepsRowsWhoseDeletesAreNotPublished(t *testing.T) {
+func TestWithoutSnapshotsARepairNeedsARequestAndKeepsUnpublishedDeletes(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `
 CREATE TABLE t (id int PRIMARY KEY, v text);
@@ -165,13 +169,18 @@ CREATE PUBLICATION archive FOR TABLE t WITH (publish = 'insert, update')`)
 	b.set("source.publication", "archive")
 	b.set("source.publication-mode", "existing")
 	b.set("snapshot.mode", "never")
-	b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%"})
+	b.set("audit", map[string]any{"interval": "0", "budget": "50%"})
 	p := b.stream()
 	b.pg.Exec("INSERT INTO t VALUES (1, 'old'), (2, 'old'); DELETE FROM t WHERE id = 2")
 	old := b.last(b.deliveredLog(p), b.topic("t"), `{"id":1}`)
 	b.pg.Exec("UPDATE t SET v = 'new'")
 	b.waitCaughtUp(p)
 	b.produce(old)
+	b.waitAudit(p, "public.t", "the old value", func(s audit.TableStatus) bool {
+		return s.Differences["differing"] == 1 && strings.Contains(s.Advice, "verify --repair")
+	})
+	b.expectRepairs(b.topic("t"))
+	b.verify(p, "--repair") // it reports the kept row too
 	if s := b.waitEqual(p, "public.t"); s.Intended != 1 {
 		t.Errorf("%+v, want one row that differs on purpose", s)
 	}
@@ -184,7 +193,7 @@ CREATE PUBLICATION archive FOR TABLE t WITH (publish = 'insert, update')`)
 func TestAcceptedDuplicatesStayAcceptedAndLaterOnesDiffer(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, v text)`)
-	b.set("audit", map[string]any{"enabled": true, "budget": "50%"})
+	b.set("audit", map[string]any{"interval": "0", "repair": false, "budget": "50%"})
 	p := b.stream()
 	b.pg.Exec("INSERT INTO t VALUES (1, 'a'), (2, 'b')")
 	log := b.deliveredLog(p)
@@ -237,7 +246,7 @@ CREATE TABLE random (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), `+columns+`)
 	b.set("outbox", []map[string]any{
 		{"table": "public.numbered", "topic": b.topic("numbered")}, {"table": "public.random", "topic": b.topic("random")},
 	})
-	b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%"})
+	b.set("audit", map[string]any{"interval": "0", "budget": "50%"})
 	b.set("topics.config", map[string]any{"retention.ms": "86400000", "retention.bytes": "-1"})
 	p := b.stream()
 	insert := func(key string, n int) {

@@ -20,13 +20,12 @@ const familySQL = `CREATE TABLE # (id int PRIMARY KEY, #_v text); INSERT INTO # 
 const newChildSQL = "CREATE TABLE #_3 (PRIMARY KEY (id)) INHERITS (#); INSERT INTO #_3 VALUES (30); "
 
 // Each statement is a transaction, and no poll comes between them.
-func TestAParentIsMarkedExactlyIfItsTopicMayDiffer(t *testing.T) {
+func TestAParentIsMarkedExactlyIfItsTopicMayLackChanges(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, lostRowsAreReported)
-	const stale, missed = "the topic still has them", "may lack changes"
+	const missed = "may lack changes"
 	cases := map[string]struct{ sql, mark string }{
-		"dropped":  {"DROP TABLE #_1", stale},
-		"parted":   {"ALTER TABLE #_1 NO INHERIT #", stale},
+		"dropped":  {"DROP TABLE #_1", ""},
+		"parted":   {"ALTER TABLE #_1 NO INHERIT #", ""},
 		"late":     {"INSERT INTO #_1 VALUES (11); ALTER TABLE #_1 NO INHERIT #", missed},
 		"unseen":   {newChildSQL + "DROP TABLE #_3", missed},
 		"emptied":  {"DELETE FROM #_1; DROP TABLE #_1", ""},
@@ -62,7 +61,7 @@ func TestAParentIsMarkedExactlyIfItsTopicMayDiffer(t *testing.T) {
 func TestADroppedChildIsTreatedLikeADroppedPartition(t *testing.T) {
 	t.Parallel()
 	w := harness.Restricted(t)
-	deletes := map[string]int{"kept": 0, "deleted": 2, "warned": 2, "keyless": 0}
+	deletes := map[string]int{"kept": 0, "deleted": 2, "unnamed": 0, "keyless": 0}
 	each := func(sql string) {
 		for table := range deletes {
 			w.SQL(strings.ReplaceAll(sql, "#", table))
@@ -92,11 +91,9 @@ func TestADroppedChildIsTreatedLikeADroppedPartition(t *testing.T) {
 	expect(0, run, "")
 	each("INSERT INTO #_1 VALUES (11), (12); INSERT INTO #_2 VALUES (12); DROP TABLE #_1;") // 12 has moved
 	expect(0, run, "child-rows-differ --table public.keyless")
-	expect(0, "verify --table public.kept --table public.deleted", "")
-	expect(3, "verify --table public.warned -o json", `"extra": 2`)
-	expectMarked("public.keyless", "public.warned")
+	expect(0, "verify --table public.kept --table public.deleted --table public.unnamed", "")
+	expectMarked("public.keyless")
 
-	expect(0, "snapshot --table public.warned --replace", "")
 	expect(0, "dismiss child-rows-differ --table public.keyless --yes", "")
 	expect(0, run, "")
 	expect(0, "verify", "")

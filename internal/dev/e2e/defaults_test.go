@@ -1,7 +1,5 @@
 package e2e
 
-const lostRowsAreReported = "x"
-
 // The following methods take back one default, for a test whose subject is something else.
 
 // allowDeadEvents lets the stream pass an event that cannot be delivered.

@@ -111,7 +111,7 @@ func TestAPartitionUnderItsOwnNameThatIsAttachedAgainIsReadAgain(t *testing.T) {
 	p := b.stream()
 	b.pg.Exec("ALTER TABLE p DETACH PARTITION p1; DELETE FROM p1 WHERE id = 1; ALTER TABLE p ATTACH PARTITION p1 DEFAULT")
 	b.waitReread(p, "public.p1", 1) // verify waits until the new attachment is in the checkpoint
-	if said := p.Stderr(); strings.Contains(said, partsAttached) || strings.Contains(said, partsLost) {
+	if said := p.Stderr(); strings.Contains(said, partsAttached) || strings.Contains(said, partsKept) {
 		t.Error("the repair was enough, but the partition was also read as an attached one, or its rows were reported")
 	}
 }

@@ -158,7 +158,7 @@ func TestANewRowIsCheckedOnAnAgedTopic(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, threeRows+keylessLinks+`;
 		CREATE TABLE busy (id int PRIMARY KEY); INSERT INTO busy VALUES (1)`)
-	b.set("audit", map[string]any{"enabled": true, "budget": "100%", "interval": "1s"})
+	b.set("audit", map[string]any{"repair": false, "budget": "100%", "interval": "1s"})
 	b.set("snapshot.reread-limit", 10)
 	b.set("topics.config", map[string]any{"cleanup.policy": "delete", "retention.ms": "86400000"})
 	p := b.stream()

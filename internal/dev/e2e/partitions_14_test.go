@@ -41,9 +41,8 @@ func TestAKillDoesNotCancelTheNewWalsenderForAnAttachedPartition(t *testing.T) {
 	}
 }
 
-func TestADetachedPartitionIsNotSentAsItsRootAfterTheWarning(t *testing.T) {
+func TestADetachedPartitionIsNotSentAsItsRootOnceThatIsLogged(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, lostRowsAreReported)
 	c := newScenario(t, harness.Major(14)).set(yamlMap{"source": yamlMap{"tables": []string{"public.p"}}})
 	c.streamOnly(repairAddsRecords)
 	c.pg.Exec(`CREATE TABLE p (id int PRIMARY KEY, v text) PARTITION BY RANGE (id);
@@ -52,7 +51,7 @@ func TestADetachedPartitionIsNotSentAsItsRootAfterTheWarning(t *testing.T) {
 	c.start()
 	c.pg.Exec("INSERT INTO p VALUES (1, 'current')")
 	c.pg.Exec("ALTER TABLE p DETACH PARTITION p1")
-	c.proc.WaitLog(longTimeout, exactMessage(logmsg.PartitionRowsLost))
+	c.proc.WaitLog(longTimeout, exactMessage(logmsg.PartitionRowsKept))
 	c.pg.Exec("INSERT INTO p1 VALUES (2, 'archived')")
 	var values []string
 	for _, r := range c.topic(c.deliveredLog(), c.name+".public.p") {

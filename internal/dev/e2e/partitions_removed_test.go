@@ -1,13 +1,16 @@
 package e2e
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 )
 
 // partitionedSQL creates the table # with a row in each of #_1 and #_2, and the empty partition #_3.
@@ -18,9 +21,8 @@ const partitionedSQL = `CREATE TABLE # (id int PRIMARY KEY, v text) PARTITION BY
 const newPartitionSQL = "CREATE TABLE #_4 PARTITION OF # FOR VALUES FROM (40) TO (50); INSERT INTO # VALUES (40, 'c'); "
 
 // Each statement is a transaction, and no poll comes between them.
-func TestATableIsMarkedExactlyIfItsPartitionsHaveLostRows(t *testing.T) {
+func TestATableIsRepairedExactlyIfItsPartitionsHaveLostRows(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, lostRowsAreReported)
 	cases := map[string]string{
 		"lost_unseen":     newPartitionSQL + "DROP TABLE #_4",
 		"lost_detached":   newPartitionSQL + "ALTER TABLE # DETACH PARTITION #_4",
@@ -37,6 +39,8 @@ func TestATableIsMarkedExactlyIfItsPartitionsHaveLostRows(t *testing.T) {
 	// PostgreSQL 14 has these findings only after a new walsender.
 	c := newScenario(t, harness.Major(max(15, harness.DefaultMajor(t))))
 	c.set(yamlMap{"snapshot": yamlMap{"mode": "initial"}, "topics": yamlMap{"partitions": 1}})
+	c.set(yamlMap{"source": yamlMap{"dropped-partitions": yamlMap{"public.*": "delete"}}})
+	c.disableAudit()
 	for table := range cases {
 		c.pg.Exec(strings.ReplaceAll(partitionedSQL, "#", table))
 	}
@@ -49,9 +53,11 @@ func TestATableIsMarkedExactlyIfItsPartitionsHaveLostRows(t *testing.T) {
 	c.catchUp()
 	cp := c.checkpoint()
 	for table := range cases {
-		marks := fmt.Sprint(cp.Members["public."+table].Marks)
-		if strings.Contains(marks, "the topic still has them") != strings.HasPrefix(table, "lost") {
-			t.Errorf("%s has the marks %s", table, marks)
+		repaired := slices.ContainsFunc(c.kafka.Committed(t, c.name+".public."+table), func(r *kgo.Record) bool {
+			return string(fold.Header(r, "repair")) == policy.Partition
+		})
+		if marks := cp.Members["public."+table].Marks; len(marks) > 0 || repaired != strings.HasPrefix(table, "lost") {
+			t.Errorf("%s is repaired: %t, and has the marks %v", table, repaired, marks)
 		}
 	}
 	if len(cp.Bindings.Leaves) > 0 {

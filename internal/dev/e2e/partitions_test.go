@@ -22,7 +22,7 @@ type partitionsFixture struct {
 
 const (
 	partsAttached = logmsg.PartitionAttached
-	partsLost     = logmsg.PartitionRowsLost
+	partsKept     = logmsg.PartitionRowsKept
 )
 
 func newPartitionsFixture(t *testing.T, sql string, options ...harness.PGOption) *partitionsFixture {
@@ -84,18 +84,18 @@ func (b *partitionsFixture) loggedPartitions(p *harness.Proc, message, field str
 	return list
 }
 
-// wantLossLogged checks the log lines about lost rows, each written as "what: partitions".
-func (b *partitionsFixture) wantLossLogged(p *harness.Proc, want ...string) {
+// wantKeptLogged checks the log lines about rows that stay in the topic, each written as "what: partitions".
+func (b *partitionsFixture) wantKeptLogged(p *harness.Proc, want ...string) {
 	b.t.Helper()
-	harness.WaitFor(b.t, "the losses to be logged, some after a comparison", snapshotTimeout, func() (bool, error) {
-		return len(b.loggedPartitions(p, partsLost, "what")) >= len(want), nil
+	harness.WaitFor(b.t, "the kept rows to be logged", snapshotTimeout, func() (bool, error) {
+		return len(b.loggedPartitions(p, partsKept, "what")) >= len(want), nil
 	})
-	what, parts := b.loggedPartitions(p, partsLost, "what"), b.loggedPartitions(p, partsLost, "partitions")
+	what, parts := b.loggedPartitions(p, partsKept, "what"), b.loggedPartitions(p, partsKept, "partitions")
 	for i := range what {
 		what[i] += ": " + parts[i]
 	}
 	if !slices.Equal(what, want) {
-		b.t.Errorf("said of lost rows: %q, want %q", what, want)
+		b.t.Errorf("said of kept rows: %q, want %q", what, want)
 	}
 }
 
@@ -146,7 +146,7 @@ func TestTheRowsOfAnAttachedPartitionAreRead(t *testing.T) {
 		t.Errorf("records by id: %v", ops)
 	}
 	b.wantRead(p, "public.apr")
-	b.wantLossLogged(p)
+	b.wantKeptLogged(p)
 	if reads := b.gate.seen(rowsOf("p")); !slices.ContainsFunc(reads, func(sql string) bool {
 		return strings.Contains(sql, "tableoid IN (") && strings.Contains(sql, "'2026-05-01'::date")
 	}) {
@@ -196,14 +196,14 @@ func TestNewPartitionsAreNeitherReadNorLogged(t *testing.T) {
 	b.waitCatalogPoll(p)
 	b.wantOps(b.expectTopicMatchesP(p), "p", 11, 11, "c")
 	b.wantRead(p)
-	b.wantLossLogged(p)
+	b.wantKeptLogged(p)
 }
 
 // Partitions attached or detached while the connector is down are detected at restart.
 func TestPartitionsThatChangeWhileStopped(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, lostRowsAreReported)
 	b := newPartitionsFixture(t, partsApril)
+	b.set("source.dropped-partitions", yamlMap{"public.p": "keep"})
 	p := b.begin()
 	b.waitCatalogPoll(p)
 	b.stop(p)
@@ -214,7 +214,7 @@ func TestPartitionsThatChangeWhileStopped(t *testing.T) {
 	}
 	b.wantOps(b.log(), "p", 8, 9, "r")
 	b.wantRead(p, "public.apr")
-	b.wantLossLogged(p, "detached: public.p_feb", "truncated: public.p_jan")
+	b.wantKeptLogged(p, "detached: public.p_feb", "truncated: public.p_jan")
 
 	// The same partition is attached again. Changes made while it was detached are not in the stream.
 	b.exec("ALTER TABLE p DETACH PARTITION apr; INSERT INTO apr VALUES ('while', 7, '2026-04-03'); UPDATE apr SET v = 'while' WHERE id = 8; DELETE FROM apr WHERE id = 9;" + partsAttach)
@@ -224,47 +224,31 @@ func TestPartitionsThatChangeWhileStopped(t *testing.T) {
 	b.wantOps(log, "p", 7, 7, "r")
 	b.wantOps(log, "p", 8, 8, "rr")
 	b.wantRead(p, "public.apr")
-	b.wantLossLogged(p, "detached and attached again: public.apr")
+	b.wantKeptLogged(p, "detached and attached again: public.apr")
 	b.mustRequestSnapshot(p, "--table", "public.p", "--replace")
-	harness.WaitFor(t, "the repair to be done", snapshotTimeout, func() (bool, error) { return len(b.warnings(p)) == 0, nil })
-	b.waitIdle(p)
+	b.waitReplaced(p)
 	b.expectTopicMatchesP(p)
 }
 
-// A removed partition's rows disappear without deletes. This is reported prominently with a repair command, and the
-// command works.
-func TestDetachedAndDroppedPartitionsAreReported(t *testing.T) {
+// The rows of removed partitions stay. They look like those of a truncated one, whose deletes therefore wait.
+func TestDetachedAndDroppedPartitionsKeepTheirRowsUntilAnApproval(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, lostRowsAreReported)
-	b := newPartitionsFixture(t, "CREATE TABLE p_mar PARTITION OF p FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO p VALUES (3, '2026-03-01', 'c')")
+	b := newPartitionsFixture(t, `CREATE TABLE p_mar PARTITION OF p FOR VALUES FROM ('2026-03-01') TO ('2026-04-01');
+		INSERT INTO p VALUES (3, '2026-03-01', 'c')`)
 	p := b.begin()
-	b.exec("ALTER TABLE p DETACH PARTITION p_mar")
-	execSQL(t, b.session(), "ALTER TABLE p DETACH PARTITION p_feb CONCURRENTLY")
+	execSQL(t, b.session(), "ALTER TABLE p DETACH PARTITION p_mar CONCURRENTLY")
 	b.exec("DROP TABLE p_jan", "INSERT INTO p_mar VALUES (4, '2026-03-02', 'gone')")
 	b.waitCatalogPoll(p)
-	said := strings.Join(append(b.loggedPartitions(p, partsLost, "partitions"), b.loggedPartitions(p, partsLost, "what")...), " ")
-	for _, want := range []string{"public.p_mar", "public.p_feb", "public.p_jan", "detached", "dropped"} {
-		if !strings.Contains(said, want) {
-			t.Errorf("%q does not name %s", said, want)
-		}
+	b.wantKeptLogged(p, "detached: public.p_mar", "dropped: public.p_jan")
+	if warnings := b.warnings(p); len(warnings) > 0 {
+		t.Errorf("warnings of /status: %q", warnings)
 	}
-	hints := b.loggedPartitions(p, partsLost, "hint")
-	if len(hints) == 0 || hints[0] != "walrelay snapshot -c "+p.ConfigFile+" --table public.p --replace" {
-		t.Fatalf("hints: %q", hints)
+	b.exec("TRUNCATE p_feb")
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.DeletesWait))
+	if slices.ContainsFunc(b.records(b.deliveredLog(p), "p"), func(r snapRecord) bool { return r.Op == "d" }) {
+		t.Error("a key is deleted without approval")
 	}
-	for _, line := range p.Lines() {
-		if line.Field("message") == partsLost && line.Level() != "error" {
-			t.Errorf("level %s", line.Level())
-		}
-	}
-	warnings := strings.Join(b.warnings(p), "\n")
-	if !strings.Contains(warnings, "public.p_mar") || !strings.Contains(warnings, "walrelay snapshot -c FILE --table public.p --replace") {
-		t.Errorf("warnings of /status: %s", warnings)
-	}
-	if code, _ := p.Admin().Get("/readyz"); code != 200 {
-		t.Errorf("/readyz gives %d", code)
-	}
-	b.repair(p, hints[0])
+	b.mustRequestSnapshot(p, "--table", "public.p", "--approve")
 	harness.WaitFor(t, "the warnings to end", longTimeout, func() (bool, error) { return len(b.warnings(p)) == 0, nil })
 	b.expectTopicMatchesP(p)
 }
@@ -276,6 +260,11 @@ func (b *partitionsFixture) repair(p *harness.Proc, command string) {
 	if out, err := exec.CommandContext(b.t.Context(), harness.Binary(b.t), args[1:]...).CombinedOutput(); err != nil {
 		b.t.Fatalf("%s: %v: %s", command, err, out)
 	}
+	b.waitReplaced(p)
+}
+
+func (b *partitionsFixture) waitReplaced(p *harness.Proc) {
+	b.t.Helper()
 	harness.WaitFor(b.t, "the table to be emptied", snapshotTimeout, func() (bool, error) {
 		return slices.ContainsFunc(b.records(b.log(), "p"), func(r snapRecord) bool { return r.Op == "t" && r.Source.Snapshot }), nil
 	})
@@ -283,25 +272,22 @@ func (b *partitionsFixture) repair(p *harness.Proc, command string) {
 }
 
 // The stream contains TRUNCATE of the root but not of a leaf. Rewriting a leaf with its rows removes nothing.
-func TestTruncatedPartitionsAreReportedButRewrittenOnesAreNot(t *testing.T) {
+func TestTruncatedPartitionsLoseTheirRowsButRewrittenOnesDoNot(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, lostRowsAreReported)
 	b := newPartitionsFixture(t, "CREATE TABLE p_mar PARTITION OF p FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO p VALUES (3, '2026-03-01', 'c')",
 		harness.Dedicated()) // a transaction of another test would leave open what the ALTER TABLE below did
 	p := b.begin()
 	b.exec("VACUUM FULL p_jan", "CLUSTER p_feb USING p_feb_pkey", "ALTER TABLE p ALTER v TYPE varchar(9)", "ALTER TABLE p ALTER v TYPE text USING v || ''")
 	b.waitCatalogPoll(p)
 	b.expectVerified(p, "--table", "public.p") // waits for the connector's comparison, which would repair what follows
-	b.wantLossLogged(p)
-	b.exec("TRUNCATE p_mar")
-	b.waitCatalogPoll(p)
-	b.wantLossLogged(p, "truncated: public.p_mar")
-	b.exec("TRUNCATE p_jan; INSERT INTO p VALUES (4, '2026-01-06', 'new')")
-	b.waitCatalogPoll(p)
-	b.wantLossLogged(p, "truncated: public.p_mar", "truncated, or rewritten: public.p_jan")
-	if len(b.warnings(p)) != 2 {
-		t.Errorf("warnings: %q", b.warnings(p))
+	for i, sql := range []string{"TRUNCATE p_mar", "TRUNCATE p_jan; INSERT INTO p VALUES (4, '2026-01-06', 'new')"} {
+		b.exec(sql)
+		harness.WaitFor(t, "the deletes after "+sql, snapshotTimeout, func() (bool, error) {
+			return len(b.loggedPartitions(p, logmsg.DifferenceSent, "deletes")) == i+1, nil
+		})
+		b.expectTopicMatchesP(p)
 	}
+	b.wantKeptLogged(p)
 
 	b.exec("TRUNCATE p")
 	b.waitCatalogPoll(p)
@@ -325,14 +311,13 @@ func TestTruncatedPartitionsAreReportedButRewrittenOnesAreNot(t *testing.T) {
 	b.exec("TRUNCATE p")
 	p = b.stream()
 	b.waitCatalogPoll(p)
-	b.wantLossLogged(p)
+	b.wantKeptLogged(p)
 	b.expectTopicMatchesP(p)
 }
 
 // Attaching or detaching a partition tree affects the rows of all its leaves.
 func TestTreesOfPartitionsAreAttachedAndDetached(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, lostRowsAreReported)
 	b := newPartitionsFixture(t, `CREATE TABLE q2 (id int, d date, v text, PRIMARY KEY (id, d)) PARTITION BY RANGE (d);
 		CREATE TABLE q2_apr PARTITION OF q2 FOR VALUES FROM ('2026-04-01') TO ('2026-05-01');
 		CREATE TABLE q2_may PARTITION OF q2 FOR VALUES FROM ('2026-05-01') TO ('2026-06-01');
@@ -348,7 +333,7 @@ func TestTreesOfPartitionsAreAttachedAndDetached(t *testing.T) {
 	b.wantRead(p, "public.q2_apr, public.q2_may")
 	b.exec("ALTER TABLE p DETACH PARTITION q2")
 	b.waitCatalogPoll(p)
-	b.wantLossLogged(p, "detached: public.q2_apr, public.q2_jun, public.q2_may")
+	b.wantKeptLogged(p, "detached: public.q2_apr, public.q2_jun, public.q2_may")
 }
 
 // Like every read, this one waits for older transactions. A kill during the wait does not cancel it.

@@ -12,7 +12,6 @@ import (
 // The only record of p_1 has expired, so no comparison finds its row.
 func TestALossThatAnAgedTopicCannotShowIsReportedAsUnknown(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, lostRowsAreReported)
 	b := newOperationsFixture(t, harness.Postgres(t), "managed")
 	b.pg.Exec(strings.ReplaceAll(partitionedSQL, "#", "p"))
 	b.untilCaughtUp()

@@ -11,10 +11,10 @@ func TestCompactingATopicDeletesNoKeptRow(t *testing.T) {
 		sql    string
 		asks   bool
 	}{
-		"kept partition":      {keep, "DROP TABLE t1", false},
-		"undecided partition": {yamlMap{}, "DROP TABLE t1", true},
-		"unpublished delete":  {existing, "DELETE FROM t1", false},
-		"old truncate":        {keep, "TRUNCATE t; INSERT INTO t VALUES (1), (2); DROP TABLE t1", true},
+		"kept partition":     {keep, "DROP TABLE t1", false},
+		"dropped partition":  {yamlMap{}, "DROP TABLE t1", false},
+		"unpublished delete": {existing, "DELETE FROM t1", false},
+		"old truncate":       {keep, "TRUNCATE t; INSERT INTO t VALUES (1), (2); DROP TABLE t1", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -26,17 +26,15 @@ func TestASkippedTruncateExcusesOnlyTheRowsThatItMayHaveLeft(t *testing.T) {
 		b.pg.Exec(fmt.Sprintf("INSERT INTO %s VALUES (1); TRUNCATE %[1]s; INSERT INTO %[1]s VALUES (2)", table))
 	}
 	b.pg.Exec("INSERT INTO lost VALUES (1), (2)")
-	row := b.last(b.deliveredLog(p), b.topic("lost"), `{"id":1}`)
-	b.pg.Exec("DELETE FROM lost WHERE id = 1")
 	b.pg.Exec("DROP TABLE replaced; CREATE TABLE replaced (id int PRIMARY KEY); INSERT INTO replaced VALUES (2)")
 	b.waitCaughtUp(p)
 	b.stop(p)
-	row.Headers = nil // with its position, it would also be a duplicate
-	b.produce(row)
-	b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%"})
+	b.pg.Exec("DELETE FROM lost WHERE id = 1")
+	b.expectExit(harness.Start(t, b.config, "checkpoint", "set", "--yes", "--lsn", b.pg.Value("SELECT pg_current_wal_lsn()")), 0)
+	b.set("audit", map[string]any{"interval": "0", "budget": "50%"})
 	p = b.stream()
 
-	b.waitAudit(p, "public.lost", "a repair", func(s audit.TableStatus) bool { return !s.Equal.IsZero() })
+	b.waitAudit(p, "public.lost", "a repair", func(s audit.TableStatus) bool { return s.Repaired != nil })
 	b.expectRepairs(b.topic("lost"), `{"id":1}`)
 	for _, table := range kept {
 		if s := b.waitEqual(p, "public."+table); s.Incomplete == "" || s.Intended != 1 {
@@ -66,7 +64,7 @@ func TestTheAuditKeepsWhatARereadHasLeftUnderSkippedTruncates(t *testing.T) {
 	b.waitTable(p, "public.t", allRows)
 	b.pg.Exec("INSERT INTO t VALUES (1), (2)")
 	b.waitCaughtUp(p)
-	b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%"})
+	b.set("audit", map[string]any{"interval": "0", "budget": "50%"})
 	b.stop(p)
 	b.set("source.rows", map[string]string{"public.t": "id > 1"})
 	p = b.stream()
@@ -95,7 +93,7 @@ func TestTheAuditKeepsWhatARecoveryHasLeftUnderSkippedTruncates(t *testing.T) {
 	if said := recovery.Stdout() + recovery.Stderr(); code != 0 || !strings.Contains(said, "no delete is sent") {
 		t.Fatalf("recover: exit code %d: %s", code, said)
 	}
-	b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%"})
+	b.set("audit", map[string]any{"interval": "0", "budget": "50%"})
 	p = b.stream()
 	p.WaitLog(snapshotTimeout, exactMessage(logmsg.TableUnchanged))
 	if s := b.waitEqual(p, "public.t"); s.Incomplete != string(fold.SkippedTruncate) {

@@ -262,5 +262,8 @@ func outlasts(l oracle.Limit, marks []checkpoint.StaleMark) bool {
 	if l == oracle.AutomaticRead { // it begins by itself if the table shrinks below snapshot.reread-limit
 		return hasMark(marks, stale.ReadWaits)
 	}
+	if l == oracle.RemovedPartition { // its rows stay without a warning
+		return true
+	}
 	return len(marks) > 0 && (l.MayStayStale() || l == oracle.RowsWithoutKey)
 }

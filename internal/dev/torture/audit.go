@@ -116,14 +116,12 @@ func (w *world) damageTopic(d dice) {
 		w.linger(d, 30*time.Second/time.Duration(w.speedup))
 		w.killAll()
 	}
-	repairs, left := w.get("audit.repair", "") == "true", map[string]int{"missing": 1, "differing": 1, "extra": 1}
-	if repairs {
-		left = map[string]int{"extra": 1} // without snapshots, a key is deleted only on request
+	left := map[string]int{"missing": 1, "differing": 1, "extra": 1}
+	if w.get("audit.repair", "") == "true" && w.get("snapshot.mode", "") != "never" {
+		left = map[string]int{"extra": 1} // another producer's key is deleted only on request
 	}
-	if !repairs || w.get("snapshot.mode", "") == "never" {
-		w.awaitAuditOf(table, "report the damage of", func(a audited) bool { return maps.Equal(a.Differences, left) })
-		w.insist("verify", "--repair", "--table", table)
-	}
+	w.awaitAuditOf(table, "report the damage of", func(a audited) bool { return maps.Equal(a.Differences, left) })
+	w.insist("verify", "--repair", "--table", table)
 	w.awaitAuditOf(table, "repair", isEqual(damagedAt))
 	w.checkRepairs(topic, inserts[:3])
 }

@@ -349,14 +349,20 @@ func attachPartition(w *world, d dice) bool {
 		LOCK @; ALTER TABLE @ ATTACH PARTITION app.%[1]s FOR VALUES IN (%[3]d)`+refresh, t.leaf(part), newID(0), part)
 }
 
-// removePartition takes rows away without deletes. The status must say so.
+// removePartition takes rows away without deletes. A repair must send them, unless source.skip keeps the rows.
 func removePartition(w *world, d dice) bool {
 	t := w.victim(d, isPartitioned)
 	if w.byLeaf {
 		return w.migrate(t, "LOCK @;"+forget("t", "app."+t.leaf(1))+"TRUNCATE app.%s", t.leaf(1))
 	}
-	w.allow(t, oracle.RemovedPartition)
-	if len(t.attached) == 0 {
+	keeps, deletes := w.get("source.skip", "") != "", w.get("source.dropped-partitions", "") != ""
+	if keeps {
+		w.allow(t, oracle.RemovedPartition)
+	} else {
+		w.needsRead(t)
+	}
+	// Without an entry a dropped partition keeps its rows, and an approval of later deletes would remove them.
+	if len(t.attached) == 0 || !keeps && !deletes {
 		return w.migrate(t, "LOCK @;"+forget("x", "app."+t.leaf(1))+"TRUNCATE app.%s", t.leaf(1))
 	}
 	leaf := "app." + t.leaf(t.attached[0])

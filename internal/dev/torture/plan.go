@@ -185,6 +185,9 @@ func (p *plan) drawDefaults(d dice) {
 	if p.declines || p.get("format.toast", "") != "" {
 		p.setUnlessDrawn("source.toast", "omit")
 	}
+	if p.declines && p.get("source.skip", "") == "" {
+		p.set("source.dropped-partitions", section{"*.*": "delete"})
+	}
 	if p.declines {
 		p.setUnlessDrawn("audit.enabled", false)
 	}

@@ -44,11 +44,13 @@ func (w *world) approveUndecided(t *table, cp checkpoint.Checkpoint) (busy bool)
 		undecided := hasCause && stale.Undecided.IsPending(m)
 		// Faults can outlast the quick attempts, and the next one may be later than the world's bound.
 		failed := stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed}.In(m)
-		// The warning about a truncated partition follows its comparison, which waits if the table is above the limit.
+		// The repair of a truncated partition follows its comparison, which waits if the table is above the limit.
 		removalWaits := limited && stale.RemovalDoubt.IsPending(m)
 		// See "Who wrote a key" in internal/capture/DESIGN.md.
 		unproven := t.mirrored && !w.namesConnector() && stale.DeletesWait.IsPending(m)
-		if undecided || failed || removalWaits || unproven {
+		// See "walrelay cannot tell whether a partition has lost rows" in docs/special-cases/migrations.md.
+		mayKeep := t.shape == partitioned && w.get("source.dropped-partitions", "") == "" && stale.DeletesWait.IsPending(m)
+		if undecided || failed || removalWaits || unproven || mayKeep {
 			w.allow(t, oracle.AutomaticRead)
 			w.command("snapshot", "--approve", "--table", name)
 			busy = true

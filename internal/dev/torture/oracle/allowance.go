@@ -82,17 +82,12 @@ func (l Limit) warnings() []string {
 		return []string{"consumers of %s may have stale rows, because retention"}
 	case TruncateRuledOut:
 		return []string{stale}
-	case RemovedPartition:
-		return []string{" of %s: "}
 	}
 	return nil
 }
 
 // reportedIn reports whether a warning says that the limit has left this table's topic stale.
 func (l Limit) reportedIn(warning, table string) bool {
-	if l == RemovedPartition && !strings.Contains(warning, "no deletes for the removed rows") {
-		return false
-	}
 	return slices.ContainsFunc(l.warnings(), func(text string) bool {
 		return strings.Contains(warning, fmt.Sprintf(text, table))
 	})

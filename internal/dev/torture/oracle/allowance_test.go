@@ -373,7 +373,7 @@ func TestOnlyTheWarningOfAnOpenLimitExcusesAStaleTopic(t *testing.T) {
 		{"a comparison", "[fold]", stale(RepairRuledOut, 'd', "app.t is being compared with its topic")},
 		{"another limit's warning", "[fold]", stale(RepairRuledOut, 'd', detached)},
 		{"a repair is owed", "[fold]", stale(AutomaticRead, 'd', missed)},
-		{"a partition's row", "[]", stale(RemovedPartition, 'x', detached)},
+		{"a partition's row", "[]", stale(RemovedPartition, 'x', "")},
 		{"a lost delete beside it", "[fold]", stale(RemovedPartition, 'd', detached)},
 		{"a row under a second key, which has expired", "[]", func(s *story) {
 			s.open(ExpiredRecords)

@@ -42,13 +42,17 @@ func (j *judge) table(t *Table, all []item) {
 	}
 }
 
-// excused reports whether an open allowance explains a difference, and the status warns about just that.
+// excused reports whether an open allowance explains a difference, and the status warns about just that. Kept
+// partitions need no warning.
 func (j *judge) excused(t *Table, d difference) bool {
 	for _, a := range t.Allowances {
 		if a.To != Open || d.removedBy.Op != 0 && !a.covers(at(d.removedBy.Ver)) ||
 			a.Limit == RemovedPartition && d.removedBy.Op != 'x' ||
 			a.Limit == ExpiredRecords && !d.extra { // a read adds the rows that are missing, whatever has expired
 			continue
+		}
+		if a.Limit == RemovedPartition {
+			return true
 		}
 		for _, name := range append([]string{t.Name}, t.Leaves...) {
 			if slices.ContainsFunc(j.Warnings, func(w string) bool { return a.Limit.reportedIn(w, name) }) {
