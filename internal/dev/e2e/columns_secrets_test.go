@@ -125,7 +125,7 @@ CREATE TABLE teams (id int PRIMARY KEY, color text, token text)`
 			"\n    - "+offeredLine(t, out, `or (\S+teams) to send`)+"\n",
 		"public.users: {include: [", offeredLine(t, out, `also add (public.teams: .*) under`)+
 			"\n    public.users: {include: [region, ",
-		"exclude: [password", "exclude: [diary, password",
+		"exclude: [password", "gone: [diary], exclude: [diary, password",
 	).Replace(u.sh(0, "cat c.yaml"))+"admin: {listen: ''}\n")
 	quiet(trial, `includes column "region"`)
 	u.sh(0, "walrelay run -c c.yaml --until-caught-up")
