@@ -70,7 +70,7 @@ func TestChangesOfTablesAfterACopiedCheckpointAreNotSentTwice(t *testing.T) {
 			}
 			c.pg.Exec("CREATE TABLE lags (id int PRIMARY KEY); INSERT INTO lags VALUES (1); CREATE TABLE empty (id int PRIMARY KEY)")
 			c.catchUp()
-			lagging := []func(){c.mirrorTable("lags"), c.mirrorTable("empty"), c.mirrorEvents()}
+			lagging := []func(){c.mirrorTable("lags"), c.mirror(c.topicOf("empty"), "compact"), c.mirrorEvents()}
 			passed := []string{"UPDATE lags SET id = 2", "INSERT INTO empty VALUES (1)"}
 			if hasOutbox {
 				passed = append(passed, "INSERT INTO outbox (aggregate_id, payload) VALUES ('a', '3')")
