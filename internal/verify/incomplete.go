@@ -116,7 +116,7 @@ func (c *tablePass) expiryRemedy() string {
 		return "if a new consumer needs all rows, run: " + advise.Resend(c.table.String())
 	}
 	if state := content.CleanupOf(c.member).State; state == content.Expiring || state == "" {
-		return "compact the topic, and walrelay sends the table again; see docs/upgrade.md#move-to-set-2"
+		return "compact the topic, and walrelay sends the table again; see docs/upgrade.md#compact-existing-topics"
 	}
 	return "if no truncate can be sent, as into a shared topic, give the table a new topic (topics.routes); " +
 		"otherwise run: " + plan.RepairCommand(c.table)
