@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/repair/audit"
@@ -138,9 +139,7 @@ INSERT INTO users VALUES ('ada@example.com')`)
 	}
 	b.waitAudit(p, "public.users", "a difference", func(s audit.TableStatus) bool { return len(s.Differences) > 0 })
 	for _, table := range []string{"public.calm", "public.users"} {
-		keys := p.WaitLog(longTimeout, harness.Field("table", table), func(l harness.Line) bool {
-			return strings.Contains(l.Field("differences"), "such as")
-		}).Field("differences")
+		keys := p.WaitLog(longTimeout, exactMessage(logmsg.AuditDifferences), harness.Field("table", table)).Field("differences")
 		if strings.Contains(keys, "eve@") || table == "public.calm" && !strings.Contains(keys, `{"id":999999}`) {
 			t.Errorf("the log must have the keys, except a masked one: %s", keys)
 		}

@@ -47,7 +47,7 @@ func (s *eventShop) guarded(oldNew ...string) {
 func TestMarkedCopiesWaitAndOneAnswerLeavesThemOut(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {
-		s.guarded("", "dead-letter: {events: on-error}\n")
+		s.guarded("topics: {", "dead-letter: {events: on-error}\ntopics: {")
 		from := s.PG.Value("SELECT pg_current_wal_lsn()::text")
 		s.emit(1, "good")
 		s.emitMarked(2, "now()")

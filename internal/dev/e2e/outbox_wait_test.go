@@ -4,13 +4,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
-	"strconv"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/walrelay/walrelay/internal/base/rowvalue"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 )
@@ -115,8 +114,9 @@ func (s *eventShop) waitsAt(id string) (event waiting.Status) {
 		case id == "" || event.Token == "":
 			return id == event.Token, err
 		case waiting.IsCopy(event.Reason): // its token names only the transaction, but the log has the id
-			logged, _ := json.Marshal(strings.Replace(event.Text, rowvalue.Hidden, strconv.Quote(id), 1))
-			return strings.Contains(s.running.Stderr(), strings.Trim(string(logged), `"`)), err
+			return slices.ContainsFunc(s.running.Lines(), func(l harness.Line) bool {
+				return l.Field("token") == event.Token && l.Field("event") == id
+			}), err
 		}
 		return event.Is(event.Outbox, id), err
 	})

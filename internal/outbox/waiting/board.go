@@ -124,6 +124,10 @@ func NewBoard(reg prometheus.Registerer, log zerolog.Logger) *Board {
 func (b *Board) Set(e *Error, wal replication.WAL, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.event == nil || b.event.Token() != e.Token() { // the status may hide its id, and the warning is rate-limited
+		b.log.Info().Str("event", e.ID).Str("token", e.Token()).Str("cause", e.Error()).
+			Msg("this instance stops at an event")
+	}
 	if b.event == nil {
 		b.since, b.first, b.last = now, wal, wal
 	}
