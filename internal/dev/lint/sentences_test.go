@@ -31,6 +31,7 @@ var maySearch = map[string]string{
 	"migrate.parseProperties":        foreignText,
 	"outbox.whyNoJSON":               foreignText,
 	"registry.glueError":             foreignText,
+	"registry.mayHaveField":          foreignText,
 	"relay.handleLostPublication":    foreignText,
 	"replication.WithoutRowData":     foreignText,
 	"replication.classifyConnect":    foreignText,
