@@ -78,7 +78,8 @@ func (s *Secrets) bind(b *checkpoint.Bindings) (changed bool) {
 			known[oid] = names
 		}
 	}
-	if b.WithholdsSecrets == withhold && maps.EqualFunc(kept, b.Secrets, maps.Equal) && maps.Equal(known, b.KnownColumns) {
+	sameColumns := maps.EqualFunc(kept, b.Secrets, maps.Equal) && maps.Equal(known, b.KnownColumns)
+	if b.WithholdsSecrets == withhold && sameColumns {
 		return false
 	}
 	b.WithholdsSecrets, b.Secrets, b.KnownColumns = withhold, kept, known
