@@ -14,7 +14,6 @@ func TestHiddenColumnsOfADetachedPartition(t *testing.T) {
 		CREATE TABLE parts_1 PARTITION OF parts FOR VALUES FROM (1) TO (100);
 		CREATE TABLE parts_2 PARTITION OF parts FOR VALUES FROM (100) TO (200)`)
 	b.set("source.columns", yamlMap{"public.parts": yamlMap{"exclude": []string{"pw"}, "mask": yamlMap{"email": "sha256"}}})
-	b.set("source.tables", []string{"*.*", "public.parts_1", "public.parts_2"})
 	insert := func(table, id string) {
 		b.pg.Exec("INSERT INTO " + table + " (id, email, pw) VALUES (" + id + ", '" + secretText + "', '" + secretText + "')")
 	}
@@ -22,12 +21,16 @@ func TestHiddenColumnsOfADetachedPartition(t *testing.T) {
 	insert("parts", "101")
 	procs := []*harness.Proc{b.stream()}
 	b.pg.Exec("ALTER TABLE parts DETACH PARTITION parts_1")
-	b.waitTable(procs[0], "public.parts_1", allRows)
-	insert("parts_1", "2")
-	b.waitCaughtUp(procs[0])
 	b.stop(procs[0])
+	b.set("source.tables", []string{"*.*", "public.parts_1"})
+	procs = append(procs, b.stream())
+	b.waitTable(procs[1], "public.parts_1", allRows)
+	insert("parts_1", "2")
+	b.waitCaughtUp(procs[1])
+	b.stop(procs[1])
 	// A partition is detached unobserved, then altered so that it resembles no other table.
 	b.pg.Exec("ALTER TABLE parts DETACH PARTITION parts_2; ALTER TABLE parts_2 ADD COLUMN n int; ALTER TABLE parts ADD COLUMN m int")
+	b.set("source.tables", []string{"*.*", "public.parts_1", "public.parts_2"})
 	for i := range 3 {
 		p := b.stream()
 		procs = append(procs, p)

@@ -37,7 +37,6 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 				CREATE TABLE brief (id int PRIMARY KEY, note text)`)
 			b.allowDeadEvents()
 			b.set("source.secrets", "send") // only the entries may hide a column
-			b.set("source.tables", []string{"*.*", "public.part", "public.late"})
 			columns := yamlMap{}
 			for _, table := range []string{"root", "col", "tab", "lent", "harmless", "swap"} {
 				b.pg.Exec("CREATE TABLE IF NOT EXISTS " + table + " (id int PRIMARY KEY, v text, pw text)")
@@ -68,12 +67,16 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 			b.pg.Exec("CREATE TABLE late PARTITION OF root DEFAULT; INSERT INTO root VALUES (1, 'v', '" + secretText + "')")
 			b.waitCatalogPoll(p, "attached")
 			b.pg.Exec("ALTER TABLE root DETACH PARTITION late")
+			b.stop(p)
+			b.set("source.tables", []string{"*.*", "public.late"})
+			p = b.stream()
+			procs = append(procs, p)
 			b.waitTable(p, "public.late", allRows)
 			b.pg.Exec("DROP TABLE root")
 			b.stop(p)
 			b.pg.Exec("UPDATE part SET v = 'w'; UPDATE late SET v = 'w'; UPDATE brief SET note = 'w'")
 			columns["public.part"] = columns["public.root"]
-			b.set("source.tables", []string{"*.*", "public.part", "public.late", "public.alike"})
+			b.set("source.tables", []string{"*.*", "public.late", "public.alike"})
 			p = b.stream()
 			b.waitTable(p, "public.part", allRows)
 			b.waitTable(p, "public.alike", allRows)

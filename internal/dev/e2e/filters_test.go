@@ -72,7 +72,6 @@ func TestRowFiltersApplyEverywhereAndAChangeRereads(t *testing.T) {
 		INSERT INTO t VALUES (1, 'a'), (2, 'x'), (3, 'x'), (4, 'b');
 		CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;
 		INSERT INTO p VALUES (1), (2)`, harness.Major(max(15, harness.DefaultMajor(t))))
-	b.set("source.tables", []string{"*.*", "public.p1"})
 	b.set("source.rows", map[string]string{"public.t": "t.s::text IN ('a', 'b') -- note", "public.p": "id % 2 = 0"})
 	p := b.stream()
 	b.pg.Exec("UPDATE t SET s = 'x' WHERE id IN (1, 3); UPDATE t SET s = 'a' WHERE id = 2")
@@ -96,7 +95,6 @@ func TestRowFiltersApplyEverywhereAndAChangeRereads(t *testing.T) {
 	b.stop(p)
 	p = b.stream()
 	b.wantAside(p, "public.old", "filtered as public.t")
-	b.wantAside(p, "public.p1", "filtered as public.p")
 	if log := b.log(); len(b.records(log, "p1")) > 0 || b.ops(log, "old")[3] != "" {
 		t.Error("filtered rows were sent under a new name")
 	}

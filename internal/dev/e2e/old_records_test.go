@@ -114,7 +114,6 @@ func TestOldRecordsAreReportedUntilTheirRemedyIsApplied(t *testing.T) {
 	}
 	warns("")
 	c.set(yamlMap{"format": yamlMap{"envelope": false}})
-	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256"}})
 	warns("old:format")
 	c.expectOutput("snapshot --table t --replace", 0)
 	warns("")

@@ -37,8 +37,7 @@ func TestARepairSendsOnlyWhatDiffers(t *testing.T) {
 	sends(publication+" DROP TABLE t; DELETE FROM t WHERE id > 4990; UPDATE t SET n = -1 WHERE id <= 2100;"+
 		publication+" ADD TABLE t", "2100", "10")
 	b.expectVerified(p)
-	sends(`ALTER TABLE t ADD gift bool NOT NULL DEFAULT false; ALTER TABLE t ALTER gift DROP DEFAULT;
-		ALTER TABLE t ALTER n TYPE bigint USING nullif(n, 3000)`, "1", "0")
+	sends("ALTER TABLE t ADD gift bool; ALTER TABLE t ALTER n TYPE bigint USING nullif(n, 3000)", "1", "0")
 	if n := b.reads(b.deliveredLog(p), "t"); n != 5000+2105 {
 		t.Errorf("the topic has %d snapshot rows", n)
 	}

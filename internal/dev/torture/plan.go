@@ -386,7 +386,9 @@ func (p *plan) drawStream() {
 	p.maybe(10, "source.heartbeat-query", "INSERT INTO oracle.padding VALUES ('beat')")
 	if p.maybe(22, "audit.enabled", true) {
 		p.maybe(50, "audit.budget", "10%")
-		p.set("audit.repair", p.chance(60))
+		if !p.maybe(60, "audit.repair", true) {
+			p.set("audit.repair", false)
+		}
 		p.set("audit.interval", "0") // round after round
 		p.maybe(20, "audit.repair-limit", 5)
 	}
