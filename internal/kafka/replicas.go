@@ -26,6 +26,19 @@ const (
 // but not one that is shutting down. With ZooKeeper it counts neither.
 const brokerRestart = 30 * time.Second
 
+// ByHand returns the settings of one topic for a command that somebody else runs, on a cluster of so many brokers.
+func (s TopicSpec) ByHand(brokers int) TopicSpec {
+	if s.ReplicationFactor < 0 && brokers > 1 {
+		s.ReplicationFactor = int16(min(brokers, safeReplicas))
+	}
+	if s.ReplicationFactor >= safeReplicas {
+		config := map[string]string{minInsyncReplicas: strconv.Itoa(safeInsync)}
+		maps.Copy(config, s.Config)
+		s.Config = config
+	}
+	return s
+}
+
 // newTopics is one request to create topics that have the same settings.
 type newTopics struct {
 	names      []string

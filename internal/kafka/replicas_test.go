@@ -131,3 +131,22 @@ func TestADryRunShowsTheRaisedReplicas(t *testing.T) {
 		t.Errorf("got %+v", answer)
 	}
 }
+
+func TestAPrintedCommandHasTheSafeReplicas(t *testing.T) {
+	written := map[string]string{minInsyncReplicas: "1"}
+	for _, c := range []struct {
+		spec    TopicSpec
+		brokers int
+		want    string
+	}{
+		{TopicSpec{ReplicationFactor: -1}, 1, ""},
+		{TopicSpec{ReplicationFactor: -1}, 2, " --replication-factor 2"},
+		{TopicSpec{ReplicationFactor: -1}, 5, " --replication-factor 3 --config min.insync.replicas=2"},
+		{TopicSpec{ReplicationFactor: -1, Config: written}, 3, " --replication-factor 3 --config min.insync.replicas=1"},
+		{TopicSpec{ReplicationFactor: 1}, 3, " --replication-factor 1"},
+	} {
+		if got := c.spec.ByHand(c.brokers).Flags(); got != c.want {
+			t.Errorf("%+v on %d brokers: %q, want %q", c.spec, c.brokers, got, c.want)
+		}
+	}
+}

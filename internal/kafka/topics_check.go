@@ -124,7 +124,7 @@ func (c *Topics) checkMissing(ctx context.Context, names []string, spec TopicSpe
 	if !spec.Create {
 		missing, err := c.Missing(ctx, names)
 		for _, name := range missing {
-			rejected[name] = missingTopics([]string{name}, spec)
+			rejected[name] = c.missingTopics([]string{name}, spec)
 		}
 		return err
 	}

@@ -69,7 +69,7 @@ func (c *Topics) findOrCreate(ctx context.Context, names []string, spec TopicSpe
 		if len(create) > 0 && !spec.exists {
 			if !spec.Create {
 				slices.Sort(create) // a broker may answer in any order
-				return nil, missingTopics(create, spec)
+				return nil, c.missingTopics(create, spec)
 			}
 			c.creating.Store(&create)
 			// The client holds the request back for as long as a quota demands. It has its own limit for the answer.
@@ -293,9 +293,9 @@ func (s TopicSpec) Flags() string {
 }
 
 // missingTopics returns a *router.AbsentTopicError.
-func missingTopics(names []string, spec TopicSpec) error {
+func (c *Topics) missingTopics(names []string, spec TopicSpec) error {
 	remedy := fmt.Sprintf("kafka-topics.sh --bootstrap-server HOST:PORT --create --topic %s%s",
-		names[0], spec.For(names[0]).Flags())
+		names[0], spec.For(names[0]).ByHand(len(c.cl.DiscoveredBrokers())).Flags())
 	return &router.AbsentTopicError{Create: remedy, Refusal: advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("topics.create is false and these topics do not exist: %s", listTopics(names)),
 		Risk: "their changes could not be delivered",
