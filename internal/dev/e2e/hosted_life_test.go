@@ -88,7 +88,7 @@ func (l *life) setUp() {
 	l.asApp("INSERT INTO orders SELECT generate_series(2, 20); ANALYZE orders")
 	l.exit(3, fmt.Sprintf("init --yes --dsn %s --brokers %s --name %s", l.DSN(), l.Kafka.Brokers()[0], l.Name))
 	l.use(strings.NewReplacer(
-		"\ntopics:\n", "\nsnapshot: {reread-limit: 10}\ntopics:\n",
+		"\ntopics:\n", "\nsnapshot:\n  reread-limit: 10\ntopics:\n",
 		"  # tls:", "  sasl: "+l.SASL()+"\n  # tls:",
 		"after: keep", "after: mark",
 		`"{prefix}.events"`, `"{prefix}.events.{event_type}"`, // so that an event can name an invalid topic

@@ -47,7 +47,7 @@ INSERT INTO handles SELECT 'N' || g, ROW(g, g)::place FROM generate_series(1, 30
 	if n := strings.Count(said+file, "repeat init"); n != 1 {
 		t.Errorf("init asks %d times to be repeated", n)
 	}
-	u.write("c.yaml", strings.Replace(file, "\ntopics:\n", "\nsnapshot: {chunk-rows: 10}\ntopics:\n", 1))
+	u.write("c.yaml", strings.Replace(file, "\ntopics:\n", "\nsnapshot:\n  chunk-rows: 10\ntopics:\n", 1))
 	fix()
 	u.catchUpWithoutAdmin()
 	u.sh(0, "walrelay check -c c.yaml; walrelay verify -c c.yaml", "public.handles: equal: 30 rows")

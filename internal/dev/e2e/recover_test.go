@@ -139,7 +139,7 @@ func (b *bank) moveTo(pg *harness.PG) {
 //test:real-kafka
 func TestTheRunbookRecoversBothConnectorsWithOneCommand(t *testing.T) {
 	t.Parallel()
-	b := startBank(t, []string{"\ntopics:\n", "\nsnapshot: {reread-limit: 10}\ntopics:\n"})
+	b := startBank(t, []string{"\ntopics:\n", "\nsnapshot:\n  reread-limit: 10\ntopics:\n"})
 	command := "echo yes | " + b.blocks("docs/runbook.md", "## The slot is missing, lost or ahead", "sh")[0]
 	b.sh(0, command, "needs no recovery")
 

@@ -123,7 +123,7 @@ INSERT INTO @.box_outbox (payload, created_at) SELECT '2', date '2020-01-01' + n
 	u.sh(0, "cat c.yaml", `"!t_*.box_outbox"`)
 	u.sh(3, u.initCommand("--tables 't_*.*' --name "+name), "its topic ends in .{schema}")
 	u.sh(0, "cat c.yaml", `table: "t_*.box_outbox"`, `"t_*.users": {include: [`, `exclude: [password]}`, `"t_*.visits": ["id"]`)
-	u.write("c.yaml", strings.Replace(u.sh(0, "cat c.yaml"), "\ntopics:\n", "\nsnapshot: {chunk-rows: 10}\ntopics:\n", 1))
+	u.write("c.yaml", strings.Replace(u.sh(0, "cat c.yaml"), "\ntopics:\n", "\nsnapshot:\n  chunk-rows: 10\ntopics:\n", 1))
 	fix()
 	u.catchUpWithoutAdmin()
 	u.pg.Exec(inSchema("t_3", tenant))
