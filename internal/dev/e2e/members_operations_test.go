@@ -3,12 +3,16 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 )
 
 // operation is a row of the table in docs/reference/ddl.md. It has a schema of its own.
@@ -96,7 +100,7 @@ func TestEverydayOperations(t *testing.T) {
 			}
 			restarted := stopped.start("--until-caught-up")
 			running.waitCatalogPoll(p, "polled")
-			waitDifferencesSent(p, operations)
+			running.waitDifferencesSent(p, operations)
 			running.stop(p)
 			expectResults(t, "running", operations, running.observe(operations, p, running.untilCaughtUp()))
 			if code := restarted.Wait(snapshotTimeout); code != 0 {
@@ -126,8 +130,8 @@ func newOperationsFixture(t *testing.T, pg *harness.PG, mode string) *membersFix
 }
 
 // waitDifferencesSent must precede a stop. A difference is logged after its rows are committed, and after a stop between
-// the two, the next run finds the table unchanged.
-func waitDifferencesSent(p *harness.Proc, operations []operation) {
+// the two, the next run finds the table unchanged. So it does if the end of the marks is not in the checkpoint yet.
+func (b *membersFixture) waitDifferencesSent(p *harness.Proc, operations []operation) {
 	for _, o := range operations {
 		if o.result == "difference sent" {
 			p.WaitLog(snapshotTimeout, exactMessage(logmsg.DifferenceSent), func(line harness.Line) bool {
@@ -135,6 +139,11 @@ func waitDifferencesSent(p *harness.Proc, operations []operation) {
 			})
 		}
 	}
+	store := kafka.NewStore(b.kafka.Client(b.t), kafka.StoreOptions{Topic: b.checkpointTopic()})
+	harness.WaitFor(b.t, "the end of the comparisons in the checkpoint", snapshotTimeout, func() (bool, error) {
+		cp, _, err := store.Peek(b.t.Context())
+		return !slices.ContainsFunc(slices.Collect(maps.Values(cp.Members)), policy.InDoubt), err
+	})
 }
 
 func expectResults(t *testing.T, who string, operations []operation, got map[string]string) {
