@@ -19,6 +19,8 @@ func migrations() []fault {
 		{name: "column-added", weight: 2, do: addColumn},
 		{name: "column-widened", weight: 2, do: widenColumn, fits: some(alterable)},
 		{name: "hidden-column-renamed", weight: 2, do: renameSecret, fits: some(hasSecret)},
+		{name: "hidden-column-copied", weight: 3, do: copySecret, fits: some(hasCopyableSecret)},
+		{name: "audit-table-created", weight: 1, do: createAuditTable},
 		{name: "values-rewritten", weight: 2, do: rewriteValues, fits: some(alterable)},
 		{name: "table-unreadable", weight: 1, do: hideRows, fits: some(alterable)},
 		{name: "maintenance", weight: 3, do: maintain},
@@ -127,6 +129,21 @@ func renameSecret(w *world, d dice) bool {
 	return w.migrate(t, "ALTER TABLE @ RENAME %s TO %s", t.secret, name)
 }
 
+func hasCopyableSecret(t *table) bool { return hasSecret(t) && alterable(t) }
+
+// copySecret begins a rename without downtime: a column with a harmless name gets the values of the hidden one.
+func copySecret(w *world, d dice) (struck bool) {
+	w.sometimesStopped(d)
+	t, column := w.victim(d, hasCopyableSecret), fmt.Sprint("contact", w.unique())
+	sql := "ALTER TABLE @ ADD %[1]s text DEFAULT 'the %[2]s'"
+	if t.shape != insertsOnly && d.chance(70) {
+		sql = `ALTER TABLE @ ADD %[1]s text; ALTER TABLE @ ALTER %[1]s SET DEFAULT 'the %[2]s';
+			UPDATE @ SET ver = DEFAULT, %[1]s = %[3]s WHERE id %% 3 = 0`
+	}
+	w.quietly(func() { struck = w.migrate(t, sql, column, secretValue, t.secret) })
+	return struck
+}
+
 func rewriteValues(w *world, d dice) bool {
 	w.sometimesStopped(d)
 	t := w.victim(d, alterable)
@@ -188,10 +205,22 @@ func (w *world) adopt(t *table) bool {
 }
 
 func createTable(w *world, d dice) bool {
+	return len(w.tables) <= 5 && w.addTable(d, w.newTable(fmt.Sprint("late", w.unique()), keyed))
+}
+
+// createAuditTable adds a table that has a hidden value in the JSON of each row, as an audit trigger writes it.
+func createAuditTable(w *world, d dice) bool {
 	if len(w.tables) > 5 {
 		return false
 	}
-	t := w.newTable(fmt.Sprint("late", w.unique()), keyed)
+	t := w.newTable(fmt.Sprint("audit_log_", w.unique()), keyed)
+	t.extras = []string{fmt.Sprintf(`changed jsonb DEFAULT '{"secret": "the %s"}'`, secretValue)}
+	t.listed = true // so that no fault replaces it with a copy, whose name would not show what it holds
+	return w.addTable(d, t)
+}
+
+// addTable creates a table, and waits until it is in the stream.
+func (w *world) addTable(d dice, t *table) bool {
 	t.late = true
 	creates := w.get("topics.create", "") != "false"
 	if creates && w.kafka.fake != nil && d.chance(40) { // as during a rolling restart
