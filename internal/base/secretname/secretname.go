@@ -59,7 +59,7 @@ var tableRules = []tableRule{
 	{table: ending(`protection_?key`), column: whole(`xml`)},
 	{ // copies of rows, with the columns that are hidden in their own tables
 		table: regexp.MustCompile(
-			`(^|_)((audit|auditlog|version|revision|change_?log|logged_action)s?|histor(y|ies))(_|$)`),
+			`(^|_)((audit|auditlog|version|revision|change_?log|logged_action)s?|history|histories)(_|$)`),
 		column: whole(`object|object_changes|changes|audited_changes|changed|changed_fields|diff|modifications|` +
 			`before|after|record|row_data|serialized_data|(old|new|previous)(_?(data|value|row|record))?`),
 	},
