@@ -21,7 +21,7 @@ func fakeBrokerFaults() []fault {
 		{name: "leaders-moved", weight: 6, do: moveLeaders, fits: func(p *plan) bool { return p.fake.nodes > 1 }},
 		{name: "acl-topic", weight: 5, do: denyTopic, fits: acls},
 		{name: "acl-checkpoint", weight: 2, do: denyCheckpoint, fits: acls},
-		{name: "topic-deleted", weight: 48, do: deleteTopic, fits: func(p *plan) bool {
+		{name: "topic-deleted", weight: 56, do: deleteTopic, fits: func(p *plan) bool {
 			return some(replaceable)(p) && p.get("topics.create", "") == ""
 		}},
 		{name: "topics-compacted", weight: 2, do: compact, fits: streams},

@@ -19,7 +19,7 @@ func migrations() []fault {
 		{name: "column-added", weight: 2, do: addColumn},
 		{name: "column-widened", weight: 2, do: widenColumn, fits: some(alterable)},
 		{name: "hidden-column-renamed", weight: 2, do: renameSecret, fits: some(hasSecret)},
-		{name: "hidden-column-copied", weight: 3, do: copySecret, fits: some(hasCopyableSecret)},
+		{name: "hidden-column-copied", weight: 2, do: copySecret, fits: some(hasCopyableSecret)},
 		{name: "audit-table-created", weight: 1, do: createAuditTable},
 		{name: "values-rewritten", weight: 2, do: rewriteValues, fits: some(alterable)},
 		{name: "table-unreadable", weight: 1, do: hideRows, fits: some(alterable)},
@@ -32,7 +32,7 @@ func migrations() []fault {
 		{name: "outbox-unpublished", weight: 2, do: unpublishOutbox, fits: func(p *plan) bool {
 			return streams(p) && p.publication == "" && p.outbox != nil && p.outbox.recoverable
 		}},
-		{name: "table-replaced", weight: 1, do: replaceTable, fits: some(replaceable)},
+		{name: "table-replaced", weight: 43, do: replaceTable, fits: some(replaceable)},
 		{name: "key-dropped", weight: 1, do: dropKey, fits: some(replaceable)},
 		{name: "table-unpublished", weight: 2, do: unpublish, fits: func(p *plan) bool {
 			return p.publication != "ALL TABLES" && some(unfiltered)(p)

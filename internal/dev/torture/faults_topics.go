@@ -19,7 +19,7 @@ import (
 // topicFaults are what Kafka and other writers do to the connector's topics.
 func topicFaults() []fault {
 	return []fault{
-		{name: "records-expired", weight: 2, do: expireRecords, fits: func(p *plan) bool {
+		{name: "records-expired", weight: 45, do: expireRecords, fits: func(p *plan) bool {
 			return some(replaceable)(p) && !p.compacts()
 		}},
 		{name: "second-connector", weight: 2, do: secondConnector, fits: func(p *plan) bool {
