@@ -78,8 +78,8 @@ defaults:
   # Containers that run beside walrelay, such as Cloud SQL's proxy; also in the Jobs. They need Kubernetes 1.29.
   sidecars: []
 
-  # The limit of /tmp, above which Kubernetes evicts the pod; "" for none. It must hold source.spool-limit, 1 GiB for
-  # snapshots, and the keys of the largest topic that is repaired or audited.
+  # The limit of /tmp, above which Kubernetes evicts the pod; "" for none. Repairs and the audit take at most three
+  # quarters of it. The rest must hold source.spool-limit, and 1 GiB for snapshots.
   tmpSizeLimit: 20Gi
 
   # Standard container and pod settings.

@@ -35,7 +35,7 @@ containers:
     image: "{{ $root.Values.image.repository }}:{{ $root.Values.image.tag | default $root.Chart.AppVersion }}"
     imagePullPolicy: {{ $root.Values.image.pullPolicy }}
     args: [{{ join ", " .command }}, -c, /etc/walrelay/walrelay.yaml]
-    {{- if or $c.env $c.adminToken.name }}
+    {{- if or $c.env $c.adminToken.name $c.tmpSizeLimit }}
     env:
       {{- with $c.adminToken }}
       {{- if .name }}
@@ -45,6 +45,9 @@ containers:
       {{- end }}
       {{- with $c.env }}
       {{- toYaml . | nindent 6 }}
+      {{- end }}
+      {{- with $c.tmpSizeLimit }}
+      - {name: WALRELAY_TMP_LIMIT, value: "{{ . }}B"}
       {{- end }}
     {{- end }}
     {{- with $c.envFrom }}

@@ -307,7 +307,7 @@ func TestAdminToken(t *testing.T) {
 		t.Errorf("admin.token is %q", token)
 	}
 	env := o.deployments["relay-shop"].Spec.Template.Spec.Containers[0].Env
-	if len(env) != 2 || env[0].Name != "WALRELAY_ADMIN_TOKEN" || env[0].ValueFrom.SecretKeyRef.Name != "shop-admin" || env[1].Name != "PGPASSWORD" {
+	if len(env) != 3 || env[0].Name != "WALRELAY_ADMIN_TOKEN" || env[0].ValueFrom.SecretKeyRef.Name != "shop-admin" || env[1].Name != "PGPASSWORD" {
 		t.Errorf("variables are %v", env)
 	}
 	sent := o.monitors["relay-shop"].Spec.Endpoints[0].Authorization

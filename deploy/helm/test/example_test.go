@@ -90,5 +90,10 @@ func TestTheTemporaryVolumeIsLimited(t *testing.T) {
 		if got != want {
 			t.Errorf("%q: the limit is %q, want %q", values, got, want)
 		}
+		env := pod.Containers[0].Env
+		last := env[len(env)-1]
+		if told := last.Name == "WALRELAY_TMP_LIMIT" && last.Value == want+"B"; told != (want != "") {
+			t.Errorf("%q: the last variable is %v", values, last)
+		}
 	}
 }
