@@ -90,7 +90,6 @@ func translateAll(in Input) *translator {
 	t.operations()
 	t.newTopics()
 	t.failures()
-	t.largeValues()
 	t.postProcessors()
 	t.heartbeatQuery()
 	t.snapshotStatements()
@@ -355,7 +354,6 @@ func (t *translator) postProcessors() {
 			return t.enabled(option+".reselect."+what, true) && t.enabled(name+".reselect."+what, true)
 		}
 		if reselects("unavailable.values") {
-			t.set("source.toast", config.TOASTLookup)
 			t.unsafe(option, "unchanged TOAST values of all columns are looked up, and such records get a header")
 		}
 		if reselects("null.values") {

@@ -54,13 +54,6 @@ func (t *translator) newTopics() {
 	}
 }
 
-// largeValues keeps Debezium's placeholder for a large value that an update leaves unchanged.
-func (t *translator) largeValues() {
-	if len(t.captured) > 0 || t.selectsNewTables() {
-		t.set("source.toast", config.TOASTOmit)
-	}
-}
-
 // dropDefaults removes the keys that have walrelay's default, so that a corrected default reaches the file.
 func (t *translator) dropDefaults() {
 	c := config.Default()

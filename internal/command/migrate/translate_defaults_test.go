@@ -55,10 +55,10 @@ func TestTheFileStatesOnlyChoices(t *testing.T) {
 	spelled.NoDefaults(t, "the translation", tr.YAML)
 }
 
-func TestNoDefaultChangesDebeziumsRecords(t *testing.T) {
+func TestATranslatedFileHasLookupsAndCompactionAndStopsLikeDebezium(t *testing.T) {
 	c, tr := loaded(t, "", "")
-	if c.Source.TOAST != config.TOASTOmit || c.Topics.CompactAfter != 0 || c.Format.Oversize == config.OversizeTrim {
-		t.Errorf("want no lookups, no compaction and no trimmed rows:\n%s", tr.YAML)
+	if c.Source.TOAST != config.TOASTLookup || c.Topics.CompactAfter == 0 || c.Format.Oversize == config.OversizeTrim {
+		t.Errorf("want lookups, compaction and no trimmed rows:\n%s", tr.YAML)
 	}
 }
 
