@@ -3,6 +3,7 @@
 package year
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,9 +29,25 @@ func initConnector(t *testing.T, w *harness.World, r *report, job, name string) 
 	c := &connector{t: t, file: filepath.Join(t.TempDir(), "shop.yaml"), operator: startOperator(t, r)}
 	harness.Start(t, nil, "init", "--for", job, "--name", name, "--dsn", w.DSN(), "--brokers", w.Kafka.Brokers()[0], "-o", c.file).
 		Wait(harness.DefaultTimeout)
+	c.adapt(w)
+	return c
+}
+
+// smallestConnector has only the required keys and an outbox.
+func smallestConnector(t *testing.T, w *harness.World, r *report) *connector {
+	c := &connector{t: t, file: filepath.Join(t.TempDir(), "shop.yaml"), operator: startOperator(t, r)}
+	text := fmt.Sprintf("name: %s\nsource: {dsn: %q}\nkafka: {brokers: [%q]}\noutbox: [{table: public.outbox}]\n",
+		w.Name, w.DSN(), w.Kafka.Brokers()[0])
+	must(t, os.WriteFile(c.file, []byte(text), 0o600))
+	c.adapt(w)
+	return c
+}
+
+// adapt adds the login and the port, and scales the times down.
+func (c *connector) adapt(w *harness.World) {
 	c.edit(func(file section) {
 		var login any
-		must(t, yaml.Unmarshal([]byte(w.SASL()), &login))
+		must(c.t, yaml.Unmarshal([]byte(w.SASL()), &login))
 		under(file, "kafka")["sasl"] = login
 		under(file, "admin")["listen"] = "127.0.0.1:0"
 		shortenTimes(file)
@@ -38,7 +55,6 @@ func initConnector(t *testing.T, w *harness.World, r *report, job, name string) 
 			entries[0].(section)["after"] = "mark"
 		}
 	})
-	return c
 }
 
 // setUp prints the scripts of all connectors, runs them in that order, and starts the connectors.

@@ -22,7 +22,7 @@ type steps []func(*shop)
 
 func months() []month {
 	return []month{
-		{"the first weeks", steps{(*shop).age, (*shop).eraseCustomer}},
+		{"the first weeks", steps{(*shop).decideSecret, (*shop).age, (*shop).eraseCustomer}},
 		{"a deploy of Django", steps{(*shop).deployDjango}},
 		{"a deploy of Rails", steps{(*shop).deployRails}},
 		{"a deploy of Prisma, a drop", steps{(*shop).deployPrisma, (*shop).backfillAndDrop}},
@@ -143,6 +143,14 @@ func (s *shop) expirePartitions() {
 	s.keptFrom = 2
 }
 
+// decideSecret hides the secret that the smallest file withholds. The files of init have that line already.
+func (s *shop) decideSecret() {
+	if *smallest {
+		s.relay.awaitCall()
+		s.relay.hide("public.users", "password_hash")
+	}
+}
+
 func (s *shop) addSecret() {
 	s.relay.expect("totp_secret")
 	s.warehouse.expect("totp_secret")
@@ -187,7 +195,7 @@ func (s *shop) loseACL() {
 	s.relay.awaitCall()
 	s.app.await(aWhile)
 	s.app.pause()
-	if !eventually(func() bool { return len(s.eventsBehind()) == 0 }) {
+	if s.events != s.relay && !eventually(func() bool { return len(s.eventsBehind()) == 0 }) {
 		s.report.fault(wrongEvents, 1, "events wait for the topic of a table")
 	}
 	s.app.resume()

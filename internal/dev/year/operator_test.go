@@ -130,7 +130,7 @@ func (o *operator) expect(name string) {
 func (o *operator) tolerate(parts ...string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.tolerated = parts
+	o.tolerated = append(o.tolerated, parts...)
 }
 
 // awaitCall waits until the status names the incident.

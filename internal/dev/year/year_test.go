@@ -22,6 +22,7 @@ var (
 	seed         = flag.Uint64("seed", 1, "decides the order of the months, and the load")
 	transactions = flag.Int("transactions", 700, "of the application in each month, at 20 per second")
 	week         = flag.Duration("week", 30*time.Second, "how long Kafka's and walrelay's week lasts")
+	smallest     = flag.Bool("smallest", false, "send tables and events with one file of only the required keys")
 	patience     = flag.Duration("patience", harness.DefaultTimeout, "how long walrelay may take to settle or to warn")
 
 	//go:embed testdata/schema.sql
@@ -104,10 +105,17 @@ func openShop(t *testing.T) *shop {
 	s.SQL(schema)
 	s.report = newReport(t)
 	s.consumer = follow(t, s.World, s.report)
-	s.relay = initConnector(t, s.World, s.report, "tables", s.Name)
-	s.events = initConnector(t, s.World, s.report, "events", s.Name+"-events")
+	if *smallest {
+		s.SQL("ALTER TABLE products_tags REPLICA IDENTITY FULL;") // it has no key, for which init writes a line
+		s.relay = smallestConnector(t, s.World, s.report)
+		s.events = s.relay
+		s.relay.expect("password_hash")
+	} else {
+		s.relay = initConnector(t, s.World, s.report, "tables", s.Name)
+		s.events = initConnector(t, s.World, s.report, "events", s.Name+"-events")
+	}
 	s.warehouse = initConnector(t, s.World, s.report, "warehouse", s.Name+warehouseSuffix)
-	all := []*connector{s.relay, s.events, s.warehouse}
+	all := slices.Compact([]*connector{s.relay, s.events, s.warehouse})
 	if *seed%2 == 0 {
 		slices.Reverse(all)
 	}
