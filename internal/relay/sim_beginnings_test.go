@@ -73,7 +73,7 @@ func TestSimulationOfBeginnings(t *testing.T) {
 		for seed := first; seed < first+worlds; seed++ {
 			var s *beginningSim
 			synctest.Test(t, func(*testing.T) {
-				s = &beginningSim{sim: newSim(map[string]bool{set2: drawsSet2(seed)}, true), kind: kind}
+				s = &beginningSim{sim: newSim(map[string]bool{withDefaults: drawsDefaults(seed)}, true), kind: kind}
 				s.r, s.checked, s.topics = rand.New(rand.NewPCG(seed, 4)), checked, &eventTopics{simKafka: s.kafka}
 				defer s.endSession()
 				defer func() { s.failOnPanic(recover()) }()

@@ -11,8 +11,8 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// With set 2, the last record of a row must have each value under its column's name. So a and b have extra columns
-// there: one with a large value, and those that migrations add.
+// With the defaults, the last record of a row must have each value under its column's name. So a and b have extra
+// columns there: one with a large value, and those that migrations add.
 
 const (
 	largeColumn = 3       // its index in a row; it is the first extra column
@@ -25,7 +25,7 @@ type extraColumn struct {
 	addedIn uint32 // the file whose rows may predate the column; 0 if it is as old as the table
 }
 
-// columnEvents lists what can happen only with set 2.
+// columnEvents lists what can happen only with the defaults.
 var columnEvents = []simEvent{
 	{"omit-large", 12, true, (*sim).omitLargeValue},
 	{"add-column", 1, true, (*sim).addColumn},

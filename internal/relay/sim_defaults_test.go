@@ -13,16 +13,16 @@ import (
 
 // This file takes options from a configuration, as internal/wiring does.
 
-// set2 is the setting for "defaults: 2".
-const set2 = "defaults-2"
+// withDefaults is the setting for a file of only the required keys.
+const withDefaults = "defaults"
 
 // simDay stands for a day in the audit's period, so that a world sees several rounds.
 const simDay = 3 * time.Second
 
-// drawsSet2 chooses half of the worlds.
-func drawsSet2(seed uint64) bool { return seed%2 == 0 }
+// drawsDefaults chooses half of the worlds.
+func drawsDefaults(seed uint64) bool { return seed%2 == 0 }
 
-var parseSet2 = sync.OnceValues(func() (config.Config, error) {
+var parseSmallestFile = sync.OnceValues(func() (config.Config, error) {
 	const file = `
 name: c
 source: {dsn: "postgres://simulated.invalid/db", tables: [s.*]}
@@ -32,7 +32,7 @@ kafka: {brokers: ["simulated.invalid:9092"]}
 	return config.Parse([]byte(file), noEnv, func(string) ([]byte, error) { return nil, fs.ErrNotExist })
 })
 
-// simOptions has the options in which the sets of defaults differ. The zero value is set 1.
+// simOptions has the options that a file can turn off. The zero value turns them all off.
 type simOptions struct {
 	router            router.Options
 	audit             audit.Options
@@ -44,9 +44,9 @@ type simOptions struct {
 
 func (s *sim) newOptions() (o simOptions) {
 	var c config.Config
-	if s.with[set2] {
+	if s.with[withDefaults] {
 		var err error
-		c, err = parseSet2()
+		c, err = parseSmallestFile()
 		s.must(err)
 		o.router = router.Options{
 			Version: c.Format.Version, Trim: c.Format.Oversize == config.OversizeTrim,

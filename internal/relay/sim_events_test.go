@@ -307,8 +307,8 @@ func (s *sim) vandalize(t *simTable) {
 	s.logf("the vandal inverts %s", k)
 	k.damaged, k.mayRepair, k.foreign = true, true, !exists && word == "9"
 	if !exists {
-		row := k.lastRow                        // as if its delete were lost
-		if k.foreign { // a script has copied it
+		row := k.lastRow // as if its delete were lost
+		if k.foreign {   // a script has copied it
 			row.ProducerID = -1
 		}
 		s.kafka.append(row)

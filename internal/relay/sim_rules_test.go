@@ -22,7 +22,7 @@ type simOracle struct {
 	bags map[string]map[int]int // by topic, how often it has each version of a row without a key
 
 	drafts       map[string]*draftTopic // by name
-	keptVersions map[int]bool           // rows of partitions that were dropped with set 2
+	keptVersions map[int]bool           // rows of partitions that were dropped with the defaults
 	sessionAtEnd *simSession            // when the faults have ended
 
 	did       map[string]bool // each kind of event so far; with a simTable.id, those that had an effect on that table

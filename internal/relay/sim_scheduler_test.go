@@ -58,7 +58,7 @@ type simFailure struct{ rule, text string }
 func newSim(with map[string]bool, traced bool) *sim {
 	s := &sim{
 		with: with, r: rand.New(rand.NewPCG(0, 0)), traced: traced, aside: map[string]bool{},
-		db: newSimDatabase(with["keyless"], with[set2]), simOracle: newSimOracle(),
+		db: newSimDatabase(with["keyless"], with[withDefaults]), simOracle: newSimOracle(),
 	}
 	s.kafka, s.options = newSimKafka(), s.newOptions()
 	for _, t := range s.db.all() {

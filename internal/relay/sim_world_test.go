@@ -31,8 +31,8 @@ var simSettings = []string{
 	"drafts", "unread", // migrations create further tables; their snapshots are off
 }
 
-// set2Settings lists the words that only worlds with set 2 draw.
-var set2Settings = []string{
+// defaultsSettings lists the words that only worlds with the defaults draw.
+var defaultsSettings = []string{
 	"schema-changes", // they have a topic
 	"own-topics",     // a second chance, because only such topics are compacted
 }
@@ -40,9 +40,9 @@ var set2Settings = []string{
 func drawWorld(seed uint64) (w world) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	settings, kinds := simSettings, simEvents
-	if drawsSet2(seed) {
-		w = append(w, scripted{name: set2})
-		settings, kinds = slices.Concat(settings, set2Settings), slices.Concat(kinds, columnEvents)
+	if drawsDefaults(seed) {
+		w = append(w, scripted{name: withDefaults})
+		settings, kinds = slices.Concat(settings, defaultsSettings), slices.Concat(kinds, columnEvents)
 	}
 	for _, word := range settings {
 		if r.IntN(3) == 0 {
@@ -57,7 +57,7 @@ func drawWorld(seed uint64) (w world) {
 			urn = append(urn, slices.Repeat([]string{kind.name}, kind.weight)...)
 		}
 	}
-	if periodic := drawsSet2(seed) && r.IntN(2) == 0; mild && !periodic {
+	if periodic := drawsDefaults(seed) && r.IntN(2) == 0; mild && !periodic {
 		w = append(w, scripted{name: "audit"})
 	}
 	for range 40 + r.IntN(120) {
@@ -88,7 +88,7 @@ func parseWorld(t *testing.T, text string) (w world) {
 		for _, word := range strings.Fields(line) {
 			name, digits, _ := strings.Cut(word, ":")
 			seed, err := strconv.ParseUint("0"+digits, 10, 64)
-			isSetting := name == set2 || slices.Contains(simSettings, name) || slices.Contains(set2Settings, name)
+			isSetting := name == withDefaults || slices.Contains(simSettings, name) || slices.Contains(defaultsSettings, name)
 			if err != nil || simEventOf(name) == nil && !isSetting {
 				t.Fatalf("%q is no setting or event", word)
 			}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Each setting meets the values of set 2 in the same records: a lookup, a withheld secret, the repair after an added
+// Each setting meets the defaults in the same records: a lookup, a withheld secret, the repair after an added
 // column, and compaction. Either erased data leaves the topic, or check warns.
 func TestSet2KeepsItsPromisesBesideOtherSettings(t *testing.T) {
 	t.Parallel()

@@ -39,7 +39,7 @@ type TableStatus struct {
 	Problem string `json:"problem,omitempty"`
 	// MarkedAdvice is Advice with the marks of problem.Run, if Advice is not empty.
 	MarkedAdvice string `json:"-"`
-	// AboveLimit means that audit.limited leaves the table out.
+	// AboveLimit means that the table is left out for snapshot.reread-limit.
 	AboveLimit bool `json:"above_limit,omitempty"`
 
 	differed, proved time.Time // see State
