@@ -83,10 +83,10 @@ source:
   #     mask: {email: sha256, city: null, phone: {hmac-sha256: "${file:/run/salt}"}}
   columns: {}
 
-  # What to do with a column that is named like a secret, such as totp_secret, until its table's entry
-  # under columns names it. The status warns in both cases.
-  # withhold: leave it out.
-  # send:     send it.
+  # What to do with a column that is named like a secret, such as totp_secret, or that is new in a table
+  # which hides a column, until the table's entry under columns names it.
+  # withhold: leave it out, with a warning.
+  # send:     send it. The status warns of a secret.
   secrets: withhold
 
   # Which of the tables and columns that are not sent get a warning. "walrelay init --exact" writes warn.

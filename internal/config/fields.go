@@ -67,8 +67,8 @@ func specs() []spec {
 		{
 			path: "source.secrets", portable: true, enum: []string{SecretsSend, SecretsWithhold}, def: SecretsWithhold,
 			reload: selection, walOnly: outboxOnly,
-			doc: "Columns that are named like a secret, and that source.columns does not name. withhold: leave " +
-				"them out. send: send them. Both warn.",
+			doc: "Secrets, and new columns of a table that hides one, until source.columns names them. withhold: " +
+				"leave them out, with a warning. send: send them, and warn of secrets.",
 		},
 		{
 			path: "source.unlisted", portable: true, enum: []string{unlistedIgnore, unlistedWarn}, def: unlistedIgnore,
