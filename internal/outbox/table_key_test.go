@@ -28,3 +28,11 @@ func TestAnIgnoredColumnThatLooksLikeTheKeyCausesAWarning(t *testing.T) {
 		}
 	}
 }
+
+// keyWarning returns the text of ignoredKey, or "".
+func keyWarning(rel *replication.Relation, c outbox.Columns, entry *outbox.Options) string {
+	if refusal := ignoredKey(rel, c, entry); refusal != nil {
+		return refusal.Error()
+	}
+	return ""
+}
