@@ -68,7 +68,7 @@ func TestARetiredKeyIsIgnoredOrNamesItsReplacement(t *testing.T) {
 		{"defaults", "2", "0", "the same defaults"},
 		{"audit.limited", "yes", "false", "snapshot.reread-limit: 0"},
 		{"snapshot.old-records", "repair", "report", "snapshot.exclude"},
-		{"source.detached-partitions", "ignore", "capture", "source.tables"},
+		{"source.detached-partitions", "Ignore", "capture", "source.tables"},
 		{"topics.added-values", "true", "false", "added_values"},
 	} {
 		if diff := cmp.Diff(want, mustParse(t, file(c.key, c.ignored)), cmpEmpty()); diff != "" {

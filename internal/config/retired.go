@@ -1,8 +1,10 @@
 package config
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -36,7 +38,8 @@ func (d *decoder) retired(n *yaml.Node, path string, key retired) {
 	if !d.plainNode(n, path, v.Type()) {
 		return
 	}
-	if d.scalar(n, path, v) && !slices.Contains(key.ignored, v.Interface()) {
+	isWritten := func(value any) bool { return strings.EqualFold(fmt.Sprint(value), fmt.Sprint(v)) }
+	if d.scalar(n, path, v) && !slices.ContainsFunc(key.ignored, isWritten) {
 		d.add(n, path, v.Type(), "is a retired key", key.remedy)
 	}
 }

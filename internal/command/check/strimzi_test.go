@@ -43,6 +43,7 @@ spec:
   config:
     "cleanup.policy": "compact"
     "max.compaction.lag.ms": "1209600000"
+    "min.insync.replicas": "2"
 `
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

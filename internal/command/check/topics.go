@@ -300,7 +300,7 @@ func (k *cluster) checkAccess(ctx context.Context, name string, t topic, rejecte
 	default:
 		f := k.addAbout("topic-missing", name, Problem,
 			"topic %s is missing or not visible, and topics.create is false", name)
-		spec = spec.ByHand(len(k.client.DiscoveredBrokers()))
+		spec = spec.ByHand(len(k.brokers))
 		f.missing = &missingTopic{name, spec}
 		f.Fix = k.command("topics", "--create --if-not-exists --topic "+quoting.Shell(name)+spec.Flags())
 	}
