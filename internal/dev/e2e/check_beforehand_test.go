@@ -25,7 +25,6 @@ func TestTheMigrationThatOutdatesTheFileFails(t *testing.T) {
 	for _, c := range []struct{ migration, remedy string }{
 		{"ALTER TABLE users DROP phone", "exclude: [phone, salary, born], gone: [phone]"},
 		{"ALTER TABLE users RENAME salary TO wage", "exclude: [salary, wage, born], gone: [salary, wage]"},
-		{"DROP TABLE users", "exclude: [wage, born], gone: [wage, born]"},
 	} {
 		u.tryMigration(3, c.migration, "fails without a checkpoint", "list the columns under gone")
 		hide(c.remedy)
@@ -33,6 +32,9 @@ func TestTheMigrationThatOutdatesTheFileFails(t *testing.T) {
 		u.pg.Exec(c.migration)
 		u.sh(0, "walrelay check -c c.yaml")
 	}
+	u.tryMigration(0, "DROP TABLE users") // an entry may name a table that does not exist
+	u.pg.Exec("DROP TABLE users")
+	u.sh(0, "walrelay check -c c.yaml")
 }
 
 func TestATrialSaysWhatItCannotKnow(t *testing.T) {

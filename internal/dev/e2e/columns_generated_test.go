@@ -34,6 +34,7 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 		{name: "via leaves", publication: "publish_via_partition_root = false"},
 		{name: "dead letters", proof: `"reason":"oversize"`, settings: yamlMap{
 			"kafka.compression": "none", "topics.config": yamlMap{"max.message.bytes": "8000"}, "log.level": "trace",
+			"format.oversize": "dead-letter",
 		}},
 		{name: "registry", proof: `"default":"usual"`, settings: yamlMap{
 			"format.types": "debezium", "format.value": "avro", "format.key": "avro",

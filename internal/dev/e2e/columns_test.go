@@ -267,6 +267,7 @@ func TestDeadLettersHideColumns(t *testing.T) {
 	b.set("source.columns", yamlMap{"public.people": yamlMap{"exclude": []string{"password"}, "mask": yamlMap{"email": "sha256", "note": yamlMap{"truncate": 4}}}})
 	b.set("kafka.compression", "none")
 	b.set("topics.config", map[string]string{"max.message.bytes": "4000"})
+	b.set("format.oversize", "dead-letter")
 	p := b.stream()
 	for _, note := range []string{"'abcd " + secretText + "'", "repeat('ab', 3000) || '" + secretText + "'"} {
 		b.pg.Exec(fmt.Sprintf("INSERT INTO people VALUES ('%s' || md5(random()::text), repeat('%s', 500), %s, repeat('p', 6000))", secretText, secretText, note))

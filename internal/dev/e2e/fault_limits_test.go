@@ -21,6 +21,7 @@ func TestAnOversizeRowGoesToTheDeadLetters(t *testing.T) {
 	b := newFixture(t, `CREATE TABLE t (id int PRIMARY KEY, v text)`)
 	b.set("kafka.compression", "none")
 	b.set("topics.config", map[string]string{"max.message.bytes": "1048588"})
+	b.set("format.oversize", "dead-letter")
 	p := b.stream()
 	b.pg.Exec(faultOversize)
 	for _, r := range b.wantIDs("t", []int{1, 3}) {

@@ -258,6 +258,7 @@ func TestRecordCountersMatchTheTopics(t *testing.T) {
 	b.set("source.tables", []string{"public.*", "!public.x"})
 	b.set("kafka.compression", "none")
 	b.set("topics.config", map[string]string{"max.message.bytes": "1048588"})
+	b.set("format.oversize", "dead-letter")
 	p := b.stream()
 	b.pg.Exec(`INSERT INTO t SELECT g, 'v' FROM generate_series(1, 100) g`)
 	b.pg.Exec(`INSERT INTO x SELECT generate_series(1, 10)`)

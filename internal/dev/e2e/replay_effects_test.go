@@ -51,6 +51,7 @@ func TestADryRunPredictsTheReplayAndChangesNothing(t *testing.T) {
 		"outbox":      []yamlMap{{"table": "public.outbox", "topic": c.name + ".ev.{event_type}"}},
 		"topics":      yamlMap{"config": yamlMap{"max.message.bytes": "20000"}},
 		"kafka":       yamlMap{"compression": "none"},
+		"format":      yamlMap{"oversize": "dead-letter"},
 		"dead-letter": yamlMap{"topic": "{prefix}.dead-letter"},
 	})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")

@@ -27,6 +27,7 @@ func TestWhatPrecedesAChangeThatStopsIsDelivered(t *testing.T) {
 	}
 	// With dead letters enabled, the rest is delivered.
 	b.set("dead-letter.on-error", "dead-letter")
+	b.set("format.oversize", "dead-letter")
 	p := b.stream()
 	b.wantIDs("t", []int{11, 12, 13, 14, 16})
 	b.stop(p)

@@ -40,6 +40,7 @@ func (c *scenario) deleteTopic(topic string) {
 func TestARaisedLimitOfATopicIsNoticed(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"topics": yamlMap{"config": yamlMap{"max.message.bytes": "20000"}}})
+	c.set(yamlMap{"format": yamlMap{"oversize": "dead-letter"}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.start()
 	large := func(id int) {

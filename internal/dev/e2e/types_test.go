@@ -169,7 +169,7 @@ func TestSnapshotRowsThatCannotBeDelivered(t *testing.T) {
 			t.Run(types+"/"+onError, func(t *testing.T) {
 				t.Parallel()
 				c := newScenario(t).set(yamlMap{
-					"snapshot": yamlMap{"mode": "initial"}, "format": yamlMap{"types": types}, "dead-letter": yamlMap{"on-error": onError},
+					"snapshot": yamlMap{"mode": "initial"}, "format": yamlMap{"types": types, "oversize": "dead-letter"}, "dead-letter": yamlMap{"on-error": onError},
 					"topics": yamlMap{"config": yamlMap{"max.message.bytes": "100000"}}, "kafka": yamlMap{"compression": "none"},
 				})
 				c.pg.Exec("CREATE TABLE v (id int PRIMARY KEY, v text)")
