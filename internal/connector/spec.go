@@ -37,7 +37,9 @@ type Spec struct {
 	Existing     bool // publication-mode: existing
 	// Explicit reports whether source.tables excludes a table, or lists its exact name.
 	Explicit func(schema, table string) bool
-	Families *lineage.Families // see FollowChildren
+	// ExcludedNames lists the tables that source.tables excludes without a pattern.
+	ExcludedNames []string
+	Families      *lineage.Families // see FollowChildren
 
 	Kafka      kafka.ClientOptions
 	Producer   kafka.ProducerOptions
@@ -165,7 +167,7 @@ func (s Spec) ManagedNames() []string {
 // Lineage returns the settings that pass from a table to its partitions, later names and copies.
 func (s Spec) Lineage() lineage.Rules {
 	r := lineage.Rules{
-		Match: s.Router.Tables, Explicit: s.Explicit,
+		Match: s.Router.Tables, Explicit: s.Explicit, ExcludedNames: s.ExcludedNames,
 		Hidden: slices.Collect(maps.Keys(s.Router.Columns)), Filtered: slices.Sorted(maps.Keys(s.Publications.Rows)),
 		Outboxes: s.Publications.Outbox, Topic: s.Router.TableTopic, Families: s.Families,
 		WithholdSecrets: s.Router.WithholdSecrets, Self: s.Publications.Owner,

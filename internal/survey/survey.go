@@ -139,9 +139,6 @@ func New(o Options) *Surveyor {
 		if e.Path == EntryTables && !e.Excludes {
 			o.Lineage.Patterns = append(o.Lineage.Patterns, e.Pattern)
 		}
-		if e.Path == EntryTables && e.Excludes && e.Exact != "" {
-			o.Lineage.ExcludedNames = append(o.Lineage.ExcludedNames, e.Exact)
-		}
 	}
 	return &Surveyor{
 		o: o, captured: map[string]bool{}, suggestions: map[string]string{}, topics: topics,

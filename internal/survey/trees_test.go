@@ -48,6 +48,9 @@ func TestRowsThatLiveElsewhereAreNamed(t *testing.T) {
 			e := entryOfText(strings.TrimPrefix(text, "!"))
 			e.Excludes = text[0] == '!'
 			o.Entries = append(o.Entries, e)
+			if e.Excludes && e.Exact != "" {
+				o.Lineage.ExcludedNames = append(o.Lineage.ExcludedNames, e.Exact)
+			}
 		}
 		if o.Existing = c.existing != ""; o.Existing {
 			o.Publications.Publication = c.existing

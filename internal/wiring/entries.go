@@ -37,3 +37,13 @@ func tableEntries(c config.Config) (entries []survey.Entry) {
 	}
 	return entries
 }
+
+// excludedNames lists the tables that source.tables excludes without a pattern.
+func excludedNames(c config.Config) (names []string) {
+	for _, e := range tableEntries(c) {
+		if e.Path == survey.EntryTables && e.Excludes && e.Exact != "" {
+			names = append(names, e.Exact)
+		}
+	}
+	return names
+}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/config"
 )
@@ -52,5 +53,20 @@ func TestTheSurveyGetsTheTablesThatKeysName(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("entries (-want +got):\n%s", diff)
+	}
+}
+
+// A replay has no survey, and must refuse the rows of such a table under the name of its parent too.
+func TestEveryCommandKnowsTheTablesThatAreExcludedByName(t *testing.T) {
+	c, err := config.Parse([]byte(fileWithTables), nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec, err := Spec(c, zerolog.Nop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff([]string{"s.b"}, spec.Lineage().ExcludedNames); diff != "" {
+		t.Error(diff)
 	}
 }

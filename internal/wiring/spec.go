@@ -54,8 +54,8 @@ func SpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logger) 
 			Owner:          replication.Owner{Connector: c.Name, Slot: c.Source.Slot},
 		},
 		Existing: c.Source.PublicationMode == config.PublicationExisting,
-		Explicit: c.Source.Explicit,
-		Kafka:    client,
+		Explicit: c.Source.Explicit, ExcludedNames: excludedNames(c),
+		Kafka: client,
 		Producer: kafka.ProducerOptions{
 			Client:             client,
 			TransactionalID:    c.Kafka.TransactionalID,
