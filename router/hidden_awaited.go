@@ -29,12 +29,19 @@ func Awaited(entries map[string]ColumnOptions) AwaitedEntries {
 
 // Check returns a refusal if one of the entries may be meant for a table. own has the table's rules, and may be nil.
 func (a AwaitedEntries) Check(rel *replication.Relation, own *ColumnOptions) error {
-	if len(a) == 0 || own != nil && own.Named {
+	if len(a) == 0 {
 		return nil
 	}
 	table, columns := rel.Schema+"."+rel.Name, columnNames(rel)
 	for _, name := range slices.Sorted(maps.Keys(a)) {
-		if name == table || !a[name].fits(columns) || !a[name].hidesMore(own, columns) {
+		if glob.IsPattern(name) {
+			if column := a[name].lackedBy(columns); column != "" && glob.Covers(name, table) {
+				return RefuseUnmatched(name, column)
+			}
+			continue
+		}
+		hasEntry := name == table || own != nil && own.Named
+		if hasEntry || !a[name].fits(columns) || !a[name].hidesMore(own, columns) {
 			continue
 		}
 		return advise.With(&checkpoint.Refusal{
@@ -46,6 +53,26 @@ func (a AwaitedEntries) Check(rel *replication.Relation, own *ColumnOptions) err
 				"to send this table as it is", quoting.YAMLKey(table)))
 	}
 	return nil
+}
+
+// RefuseUnmatched returns the refusal of a hidden column that no table of an entry has had.
+func RefuseUnmatched(entry, column string) *checkpoint.Refusal {
+	return &checkpoint.Refusal{
+		What:   fmt.Sprintf("source.columns hides column %q of %s, and there is no such column", column, entry),
+		Risk:   "the intended column would be sent in clear",
+		Remedy: "correct the name; if the column is added later, list it under gone as well",
+	}
+}
+
+// lackedBy returns a column that o hides by its exact name, and that is neither among columns nor gone, or "".
+func (o ColumnOptions) lackedBy(columns []string) string {
+	for _, name := range slices.Concat(o.Exclude, slices.Sorted(maps.Keys(o.Masks))) {
+		exists := slices.ContainsFunc(columns, func(column string) bool { return glob.CoversColumn(name, column) })
+		if !exists && !glob.IsPattern(name) && !slices.Contains(o.Gone, name) {
+			return name
+		}
+	}
+	return ""
 }
 
 // fits reports whether a table has all the columns that o names. If o lists them all as gone, it fits no table.

@@ -19,7 +19,7 @@ type ColumnOptions struct {
 	// Gone lists the columns that were dropped or renamed. The WAL may still have rows with them.
 	Gone []string
 	// Named means that an entry has the name of the table, and not only a pattern that matches it. Awaited means that no
-	// table has had that name yet. lookup.BindColumns sets both.
+	// table has been bound to the entry yet. lookup.BindColumns sets both.
 	Named, Awaited bool
 }
 

@@ -343,7 +343,7 @@ func (s *Surveyor) Plan(ctx context.Context, v *Result) (p replication.Plan, war
 	warnings = slices.Concat(twins, unmatchedEntries, trees, v.columnWarnings(), unlisted, s.awaitedColumns(v),
 		problem.ID("hidden-column-has-new-name").WarningsOf(problem.HiddenRenamed, v.Columns.Renamed...), s.configChanges(v),
 		v.attached.warnings, v.narrowedOutboxes, v.unfinished, s.doubtWarnings(v),
-		setupWarnings("column-entry-matches-nothing", s.unmatchedColumns(v, true)),
+		setupWarnings("column-entry-matches-nothing", s.unmatchedColumns(v)),
 		v.unloggedPartitions(), setupWarnings("row-filter-outdated", v.filterWarnings()),
 		setupWarnings("shared-topic-truncates", s.sharedTopicWarnings(v)),
 		setupWarnings("topic-has-other-writer", s.writerWarnings(v)),

@@ -2,10 +2,10 @@ package survey
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -17,6 +17,7 @@ import (
 // router applies the same rule to the rows that arrive before a survey.
 func (s *Surveyor) findMisnamed(ctx context.Context, v *Result) (found []SetAside, err error) {
 	awaited := router.Awaited(v.Columns.Options)
+	maps.DeleteFunc(awaited, func(entry string, _ router.ColumnOptions) bool { return glob.IsPattern(entry) })
 	if len(awaited) == 0 {
 		return nil, nil
 	}
@@ -39,17 +40,19 @@ func (s *Surveyor) findMisnamed(ctx context.Context, v *Result) (found []SetAsid
 	return found, nil
 }
 
-// unmatchedColumns returns the results of unmatchedColumnsOf for all entries.
-func (s *Surveyor) unmatchedColumns(v *Result, patterns bool) (texts []string) {
+// unmatchedColumns returns the warnings of unmatchedColumnsOf for all entries.
+func (s *Surveyor) unmatchedColumns(v *Result) (texts []string) {
 	for _, entry := range slices.Sorted(maps.Keys(s.o.Router.Columns)) {
-		texts = append(texts, s.unmatchedColumnsOf(v, entry, patterns)...)
+		for _, r := range s.unmatchedColumnsOf(v, entry, true) {
+			texts = append(texts, r.What)
+		}
 	}
 	return texts
 }
 
 // unmatchedColumnsOf describes the exact column names under a table pattern that none of its tables has had. With
 // patterns, it also describes the column patterns of a named table that match nothing.
-func (s *Surveyor) unmatchedColumnsOf(v *Result, entry string, patterns bool) (texts []string) {
+func (s *Surveyor) unmatchedColumnsOf(v *Result, entry string, patterns bool) (found []*checkpoint.Refusal) {
 	if !slices.ContainsFunc(v.all, func(t replication.Table) bool { return glob.Covers(entry, t.String()) }) {
 		return nil
 	}
@@ -65,32 +68,36 @@ func (s *Surveyor) unmatchedColumnsOf(v *Result, entry string, patterns bool) (t
 		checked := glob.IsPattern(entry) != glob.IsPattern(column) && wanted
 		if checked && !slices.Contains(o.Gone, column) &&
 			!slices.ContainsFunc(names, func(name string) bool { return glob.CoversColumn(column, name) }) {
-			texts = append(texts, fmt.Sprintf("source.columns hides column %q of %s, and there is no such column",
-				column, entry))
+			found = append(found, router.RefuseUnmatched(entry, column))
 		}
 	}
-	return texts
+	return found
 }
 
-const unmatchedColumnRemedy = "correct the name; if the column is added later, list it under gone as well"
-
-// checkFirstOfPattern finds the new tables of a pattern that hides a column which none of its tables has had. A start
-// refuses such an entry, but only if the pattern matches a table then.
-func (s *Surveyor) checkFirstOfPattern(_ context.Context, v *Result) (found []SetAside, err error) {
-	if !s.streamed {
-		return nil, nil
+// refusesUnmatched reports whether a column that none of a pattern's tables has had refuses the start. As in
+// refuseMistakes, it does so only if the file is the cause. A table that DDL has brought must not stop the others.
+func (s *Surveyor) refusesUnmatched(v *Result, entry string) bool {
+	isCurrent := func(t replication.Table) bool {
+		return glob.Covers(entry, t.String()) && s.isCurrent(v, t.OID, t.String())
 	}
+	return !s.streamed && (v.in.Checkpoint.IsZero() || slices.ContainsFunc(v.all, isCurrent))
+}
+
+// checkFirstOfPattern finds the new tables of a pattern that hides a column which none of its tables has had. The
+// router applies the same rule to the rows that arrive before a survey.
+func (s *Surveyor) checkFirstOfPattern(_ context.Context, v *Result) (found []SetAside, err error) {
 	for _, entry := range slices.Sorted(maps.Keys(s.o.Router.Columns)) {
 		if !glob.IsPattern(entry) {
 			continue
 		}
-		texts := s.unmatchedColumnsOf(v, entry, false)
-		if texts == nil {
+		unmatched := s.unmatchedColumnsOf(v, entry, false)
+		if unmatched == nil || s.refusesUnmatched(v, entry) {
 			continue
 		}
 		for _, t := range v.Selected {
 			if glob.Covers(entry, t.String()) && !s.isOutbox(t) && !s.isCurrent(v, t.OID, t.String()) {
-				found = append(found, SetAside{oid: t.OID, Table: t.String(), Reason: texts[0], Remedy: unmatchedColumnRemedy})
+				first := unmatched[0]
+				found = append(found, SetAside{oid: t.OID, Table: t.String(), Reason: first.What, Remedy: first.Remedy})
 			}
 		}
 	}

@@ -65,6 +65,19 @@ func TestAnEntryMayAwaitItsTable(t *testing.T) {
 			if v, err = s.Run(t.Context(), Input{Conn: conn}); err != nil { // the next session
 				t.Fatal(err)
 			}
+			// Another process takes over. It captures the same tables.
+			cp := checkpoint.Checkpoint{Position: checkpoint.Position{LSN: 1}, Members: map[string]checkpoint.Member{}}
+			for _, table := range v.Selected {
+				cp.Members[table.String()] = checkpoint.Member{OID: table.OID}
+			}
+			next := New(s.o)
+			again, err := next.Run(t.Context(), Input{Conn: conn, Checkpoint: cp})
+			if err == nil {
+				err = next.VerifyStart(t.Context(), again)
+			}
+			if err != nil || len(again.SetAside) != len(v.SetAside) {
+				t.Errorf("the next start differs: %v, %+v", err, again)
+			}
 			var aside []string
 			for _, a := range v.SetAside {
 				aside = append(aside, a.Table)

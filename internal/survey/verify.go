@@ -98,6 +98,11 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 		_, exists := named[name]
 		switch {
 		case glob.IsPattern(name): // its tables come and go
+			if s.refusesUnmatched(v, name) {
+				for _, r := range s.unmatchedColumnsOf(v, name, false) {
+					refusals = append(refusals, r)
+				}
+			}
 		case isTable, exists && byLeaf, exists && !v.in.Checkpoint.IsZero():
 			// If a table became a partition later, its hidden columns are hidden in its root too.
 		case exists:
@@ -105,13 +110,6 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 				What:   fmt.Sprintf("source.columns names %s, a partition published under its root's name", name),
 				Risk:   "its hidden columns would be sent in clear",
 				Remedy: "write the entry for the partitioned table; it applies to all partitions",
-			})
-		}
-	}
-	if !s.streamed { // after that, DDL is the cause, and must not stop the other tables
-		for _, text := range s.unmatchedColumns(v, false) {
-			refusals = append(refusals, &checkpoint.Refusal{
-				What: text, Risk: "the intended column would be sent in clear", Remedy: unmatchedColumnRemedy,
 			})
 		}
 	}

@@ -17,7 +17,7 @@ func TestRowsThatTheFileMayBeMeantToHideWaitForADecision(t *testing.T) {
 	b.set("source.tables", []string{"public.*", "public.pay", "!public.salaries"})
 	columns := yamlMap{
 		"public.refunds": yamlMap{"exclude": []string{"payee"}}, "public.user": yamlMap{"exclude": []string{"phone"}},
-		"public.cards": yamlMap{"exclude": []string{"holdr"}},
+		"public.cards": yamlMap{"exclude": []string{"holdr"}}, "*.leads": yamlMap{"exclude": []string{"fx"}},
 	}
 	b.set("source.columns", columns)
 	p := b.stream()
@@ -29,6 +29,8 @@ func TestRowsThatTheFileMayBeMeantToHideWaitForADecision(t *testing.T) {
 	b.waitTable(p, "public.refunds", allRows)
 	create("cards", "holder")
 	b.waitAside(p, "public.cards", "holdr")
+	create("leads", "fax")
+	b.waitAside(p, "public.leads", "no such column")
 	create("users", "phone")
 	b.pg.Exec("ALTER TABLE pay ATTACH PARTITION salaries DEFAULT; INSERT INTO salaries VALUES (1, '" + secretText + "'), " +
 		"(2, '" + secretText + "'); INSERT INTO orders VALUES (1)")
@@ -36,7 +38,7 @@ func TestRowsThatTheFileMayBeMeantToHideWaitForADecision(t *testing.T) {
 	b.waitAside(p, "public.pay", "excludes public.salaries")
 	b.wantOps(b.deliveredLog(p), "orders", 1, 1, "c")
 
-	b.pg.Exec("ALTER TABLE pay DETACH PARTITION salaries; DROP TABLE cards")
+	b.pg.Exec("ALTER TABLE pay DETACH PARTITION salaries; DROP TABLE cards, leads")
 	b.stop(p)
 	columns["public.users"] = columns["public.user"]
 	delete(columns, "public.user")

@@ -181,7 +181,8 @@ func bindColumns(
 	}
 	maps.Copy(unheld, c.Options)
 	for entry, o := range unheld {
-		o.Awaited = configured[entry].Named && len(c.Bound[entry]) == 0
+		_, isEntry := configured[entry]
+		o.Awaited = isEntry && len(c.Bound[entry]) == 0
 		unheld[entry] = o
 	}
 	c.Options = unheld
