@@ -50,7 +50,7 @@ func (r *Router) listsByName(oid uint32, column string) bool {
 }
 
 // followSecrets stores the numbers of the withheld columns. It returns those of the others that have a stored number,
-// or are generated from a column that has.
+// are generated from a column that has, or have come with the table's first secret.
 func (r *Router) followSecrets(c *replication.Change, withheld, others []int) (more []int, err error) {
 	secrets, rel := r.o.Secrets, c.Relation
 	if c.Txn == nil && c.Read == nil { // a definition from the catalog is as current as a row that was just read
@@ -80,7 +80,8 @@ func (r *Router) followSecrets(c *replication.Change, withheld, others []int) (m
 		return isDerived || isFollowed(int16(at+1))
 	}
 	for _, i := range others {
-		if slices.ContainsFunc(candidates[i], isSecret) {
+		isNew := secrets.Withholds(rel.OID, rel.Columns[i].Name, false) // the table may have begun to hide just now
+		if isNew || slices.ContainsFunc(candidates[i], isSecret) {
 			more = append(more, i)
 		}
 	}

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -42,28 +43,70 @@ type columnReview struct {
 // checkSecrets finds the tables whose key would be withheld. It also collects the warnings about undecided columns.
 func (s *Surveyor) checkSecrets(ctx context.Context, v *Result) (found []SetAside, err error) {
 	s.followed = s.lineage.Secrets().Followed()
-	reviews, err := s.columnReviews(ctx, v)
+	tables := s.tablesToReview(v)
+	known, err := s.columnNames(ctx, v, tables) // first, so that the reviews see any secret among them
 	if err != nil {
 		return nil, err
 	}
-	known := map[uint32][]string{}
-	for _, r := range reviews {
-		byFate, err := s.undecidedColumns(ctx, v, r)
-		if err != nil {
+	reviews, err := s.columnReviews(ctx, v, tables)
+	if err != nil {
+		return nil, err
+	}
+	fates := map[uint32]map[fate][]Column{}
+	byAge := func(a, b columnReview) int { return cmp.Compare(a.table.OID, b.table.OID) }
+	for _, r := range slices.SortedFunc(slices.Values(reviews), byAge) { // a new tenant follows the older ones
+		if fates[r.table.OID], err = s.undecidedColumns(ctx, v, r); err != nil {
 			return nil, err
 		}
-		for _, f := range slices.Sorted(maps.Keys(byFate)) {
-			found = append(found, s.reportColumns(v, r, f, byFate[f])...)
+	}
+	for _, r := range reviews {
+		oid := r.table.OID
+		for _, f := range slices.Sorted(maps.Keys(fates[oid])) {
+			found = append(found, s.reportColumns(v, r, f, fates[oid][f])...)
 		}
-		withheld := s.lineage.Secrets().Withheld(r.table.OID)
+		withheld := s.lineage.Secrets().Withheld(oid)
+		known[oid] = nil
 		for _, c := range r.columns {
 			if withheld[c.number] == "" {
-				known[r.table.OID] = append(known[r.table.OID], c.Name)
+				known[oid] = append(known[oid], c.Name)
 			}
 		}
 	}
 	s.lineage.Secrets().Know(known)
-	return found, nil
+	return slices.DeleteFunc(found, func(a SetAside) bool { return !v.in.AllReasons && v.isSetAside(a.Table) }), nil
+}
+
+// tablesToReview returns the selected tables without the outboxes. A start adds those that it has just set aside,
+// because consumers have their columns too; see refuseUndecided.
+func (s *Surveyor) tablesToReview(v *Result) []replication.Table {
+	tables := slices.Clone(v.Selected)
+	if !s.streamed && !v.in.AllReasons {
+		for _, t := range v.all {
+			if s.isCurrent(v, t.OID, t.String()) && v.isSetAside(t.String()) {
+				tables = append(tables, t)
+			}
+		}
+	}
+	return slices.DeleteFunc(tables, s.isOutbox)
+}
+
+// columnNames returns the names of all columns of the tables, by OID.
+func (s *Surveyor) columnNames(
+	ctx context.Context, v *Result, tables []replication.Table,
+) (map[uint32][]string, error) {
+	names := map[uint32][]string{}
+	if !s.o.Router.WithholdSecrets || len(tables) == 0 {
+		return names, nil
+	}
+	// The lineage asks for all tables too, and relist keeps one result for both.
+	all, wanted := tablesByOID(v.all), tablesByOID(tables)
+	numbered, err := replication.NumberedColumns(ctx, v.in.Conn, nil, oidsOf(all))
+	for _, t := range numbered {
+		if _, ok := wanted[t.OID]; ok {
+			names[t.OID] = slices.Collect(maps.Values(t.Columns))
+		}
+	}
+	return names, err
 }
 
 // reportColumns stores what v must say about the columns of one fate. It returns the table if it must be set aside.
@@ -98,9 +141,15 @@ func (s *Surveyor) reportColumns(v *Result, r columnReview, f fate, columns []Co
 
 func isKey(c Column) bool { return c.Key }
 
-// columnReviews reads the selected tables that may have an undecided column.
-func (s *Surveyor) columnReviews(ctx context.Context, v *Result) (reviews []columnReview, err error) {
-	tables := tablesWith(v.Selected, func(t replication.Table) bool { return !s.isOutbox(t) })
+func tablesByOID(tables []replication.Table) map[uint32]replication.Table {
+	return tablesWith(tables, func(replication.Table) bool { return true })
+}
+
+// columnReviews reads those of the tables that may have an undecided column.
+func (s *Surveyor) columnReviews(
+	ctx context.Context, v *Result, list []replication.Table,
+) (reviews []columnReview, err error) {
+	tables := tablesByOID(list)
 	if len(tables) == 0 {
 		return nil, nil
 	}
@@ -112,7 +161,7 @@ func (s *Surveyor) columnReviews(ctx context.Context, v *Result) (reviews []colu
 		}
 	}
 	for oid := range tables {
-		if len(entries[oid]) > 0 || s.lineage.Secrets().Hides(oid) {
+		if len(entries[oid]) > 0 || s.lineage.Secrets().MayWithhold(oid) {
 			oids = append(oids, oid)
 		}
 	}
@@ -124,7 +173,7 @@ func (s *Surveyor) columnReviews(ctx context.Context, v *Result) (reviews []colu
 	if len(columns) == 0 {
 		return nil, nil
 	}
-	keys, err := s.recordKeys(ctx, v, tablesWith(v.Selected, func(t replication.Table) bool {
+	keys, err := s.recordKeys(ctx, v, tablesWith(list, func(t replication.Table) bool {
 		mayHaveOtherKey := s.o.Router.Debezium != nil || len(glob.Value(s.o.Router.Keys, t.String())) > 0
 		return mayHaveOtherKey && columns[t.OID] != nil
 	}))
@@ -135,7 +184,7 @@ func (s *Surveyor) columnReviews(ctx context.Context, v *Result) (reviews []colu
 	if err != nil {
 		return nil, err
 	}
-	for _, t := range v.Selected {
+	for _, t := range list {
 		r := columnReview{table: t, columns: columns[t.OID], sources: generated[t.OID], entries: entries[t.OID]}
 		if r.columns == nil {
 			continue

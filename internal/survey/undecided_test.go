@@ -32,7 +32,7 @@ func newStarts(t *testing.T, dsn string) *starts {
 	}
 	t.Cleanup(func() { _ = conn.Close(t.Context()) })
 	return &starts{t: t, conn: conn, file: router.Options{
-		Tables: func(string, string) bool { return true }, TableTopic: func(_, table string) string { return table },
+		Tables: func(string, string) bool { return true }, TableTopic: func(s, table string) string { return s + table },
 		WithholdSecrets: true,
 	}}
 }
@@ -128,6 +128,41 @@ ALTER TABLE e ADD x int`, "a.x b.password b.x d.x")
 	c.expect("ALTER TABLE e ADD note text, ADD pin int", "a.z b.factor e.note e.pin")
 }
 
+func TestANewTenantWithholdsWhatTheOthersWithhold(t *testing.T) {
+	c := newStarts(t, harness.Postgres(t).DSN())
+	c.file.Columns = map[string]router.ColumnOptions{"*.users": {Exclude: []string{"phone"}}}
+	tenant := func(schema, columns string) string {
+		return "CREATE SCHEMA " + schema + "; CREATE TABLE " + schema + ".users (id int PRIMARY KEY, " + columns + ");"
+	}
+	c.expect(tenant("old", "mobile text")+tenant("c", "phone text"), "")
+	c.expect("ALTER TABLE c.users ADD mobile text;"+tenant("b", "phone text, mobile text, city text"),
+		"users.mobile users.mobile")
+	c.expect(tenant("a", "mobile text"), "users.mobile users.mobile users.mobile")
+}
+
+func TestAColumnThatComesWithTheFirstSecretIsWithheldWhileStreaming(t *testing.T) {
+	pg := harness.Postgres(t)
+	c := newStarts(t, pg.DSN())
+	s := New(Options{
+		Publications: replication.PlanOptions{Publication: "p", Match: c.file.Tables}, Router: c.file,
+		Lineage: lineage.Rules{WithholdSecrets: true},
+	})
+	var oid uint32
+	for i, sql := range []string{
+		"CREATE TABLE a (id int PRIMARY KEY)", "ALTER TABLE a ADD sent text", "ALTER TABLE a ADD copy text, ADD token text",
+	} {
+		pg.Exec(sql)
+		v, err := s.Run(t.Context(), Input{Conn: c.conn, Streaming: i > 0})
+		if err != nil {
+			t.Fatal(err)
+		}
+		oid = v.Selected[0].OID
+	}
+	if got := s.lineage.Secrets().Withheld(oid); !maps.Equal(got, map[int16]string{3: "copy", 4: "token"}) {
+		t.Errorf("withheld: %v", got)
+	}
+}
+
 func TestAColumnThatIsGeneratedFromAHiddenOneIsWithheld(t *testing.T) {
 	harness.EachMajor(t, func(t *testing.T, major int) {
 		c := newStarts(t, harness.Postgres(t, harness.Major(major)).DSN())
@@ -151,7 +186,7 @@ CREATE TABLE texts (LIKE bytes INCLUDING ALL); ALTER TABLE texts ALTER aggregate
 	for i := range c.file.Outbox {
 		c.file.Outbox[i].BinaryKey, c.file.Outbox[i].BinaryKeyImplied = true, true
 	}
-	_, err := c.start("ALTER TABLE users ADD pin int")
+	_, err := c.start("ALTER TABLE users ADD pin int, REPLICA IDENTITY NOTHING") // it is set aside too
 	if !checkpoint.IsRefusal(err) || strings.Contains(err.Error(), "texts") || strings.Contains(err.Error(), "pin") {
 		t.Fatalf("want a refusal of what would change only: %v", err)
 	}
@@ -167,6 +202,6 @@ CREATE TABLE texts (LIKE bytes INCLUDING ALL); ALTER TABLE texts ALTER aggregate
 		"public.users": {Exclude: []string{"password"}}, "public.carts": {Include: []string{"*", "token"}},
 	}
 	c.file.Outbox[0].BinaryKey, c.file.Outbox[0].BinaryKeyImplied = false, false
-	c.expect("SELECT", "users.pin")
+	c.expect("ALTER TABLE users REPLICA IDENTITY DEFAULT", "users.pin")
 	c.expect("SELECT", "users.pin")
 }

@@ -14,6 +14,7 @@ import (
 func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, iban text, note text);
+		CREATE TABLE shops (id int PRIMARY KEY);
 		INSERT INTO users VALUES (1, 'DE1'); CREATE PUBLICATION everything FOR ALL TABLES`)
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "everything")
@@ -45,6 +46,7 @@ func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 	second := b.stream()
 	warns(second, "users.seed is withheld, because it is new or renamed")
 	exec(`ALTER TABLE users ADD backup text; UPDATE users SET backup = seed;
+		ALTER TABLE shops ADD spare text, ADD password text; INSERT INTO shops VALUES (1, '?', '?');
 		CREATE TABLE hooks (id int PRIMARY KEY, "api key" text, body text,
 		loud text GENERATED ALWAYS AS ("api key" || '!') STORED); INSERT INTO hooks VALUES (1, '?');
 		INSERT INTO hooks VALUES (2, '?', repeat('x', 2000000)); DELETE FROM hooks WHERE id = 2`)
@@ -77,6 +79,7 @@ func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 	columns["public.users"] = yamlMap{
 		"include": []string{"*", "iban", "has_password", "pin"}, "exclude": []string{"factor", "backup"},
 	}
+	columns["public.shops"] = yamlMap{"exclude": []string{"spare", "password"}}
 	b.stop(third)
 	b.set("source.columns", columns)
 	exec("ALTER TABLE users ADD pin int; UPDATE users SET pin = 4711")

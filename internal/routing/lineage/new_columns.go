@@ -15,13 +15,21 @@ import (
 //	ALTER TABLE users ADD national_id text; UPDATE users SET national_id = ssn; ALTER TABLE users DROP ssn
 //
 // So a table that hides a column withholds every name that is not known. Known are the names that it had when it began
-// to hide, and those that the file has named since.
+// to hide, and those that the file has named since. All names of a new table are its first, except those that are
+// withheld in a table of its name in another schema: a new tenant gets the schema as the migrations have left it.
 //
 // Member.Columns serves only until a survey has stored the known names. It has the withheld names too, and may get one
 // before the checkpoint has that column as withheld.
 
+// tenantColumn names a column without its schema.
+type tenantColumn struct{ table, column string }
+
+func (s *Secrets) tenantColumn(table uint32, column string) tenantColumn {
+	return tenantColumn{s.tables.Load().tables[table].Name, column}
+}
+
 func (s *Secrets) restoreKnown(members map[string]checkpoint.Member, stored map[uint32]string) {
-	s.known, s.holders = map[uint32]string{}, map[string]uint32{}
+	s.known, s.holders, s.namesakes = map[uint32]string{}, map[string]uint32{}, map[tenantColumn]bool{}
 	for name, m := range members {
 		s.holders[name] = m.OID
 		if m.Columns != "" {
@@ -48,13 +56,14 @@ func withHashes(known string, hashes []string) string {
 	return strings.Join(slices.Compact(all), " ")
 }
 
-// Hides reports whether a table has an excluded, masked or withheld column, or replaces a table that has.
-func (s *Secrets) Hides(table uint32) bool {
+// MayWithhold reports whether a table may have a withheld column that does not look like a secret.
+func (s *Secrets) MayWithhold(table uint32) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.hides(table)
+	return s.hides(table) || len(s.known) > 0 && s.knownIn(table) == ""
 }
 
+// hides reports whether a table has an excluded, masked or withheld column, or replaces a table that has.
 func (s *Secrets) hides(table uint32) bool {
 	f := s.tables.Load()
 	return slices.ContainsFunc(append(f.withParents(table), s.holders[f.tables[table].String()]), func(oid uint32) bool {
@@ -81,10 +90,14 @@ func (s *Secrets) knownIn(table uint32) string {
 
 func (s *Secrets) isNew(table uint32, column string) bool {
 	known := s.knownIn(table)
-	return known != "" && !strings.Contains(known, catalogsql.HashColumn(glob.OriginalColumn(column))) && s.hides(table)
+	if known == "" {
+		return s.namesakes[s.tenantColumn(table, column)]
+	}
+	return !strings.Contains(known, catalogsql.HashColumn(glob.OriginalColumn(column))) && s.hides(table)
 }
 
-// Know ends a survey. columns has the names that are not withheld, for each table that it has reviewed.
+// Know ends a survey. columns has the names that are not withheld, for each selected table. Those of a table that
+// hides nothing are not stored. They serve if it gets a secret before the next start.
 func (s *Secrets) Know(columns map[uint32][]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,9 +108,6 @@ func (s *Secrets) Know(columns map[uint32][]string) {
 		}
 	}
 	for oid, names := range columns {
-		if !s.hides(oid) {
-			continue
-		}
 		hashes := make([]string, len(names))
 		for i, name := range names {
 			hashes[i] = catalogsql.HashColumn(name)

@@ -29,6 +29,8 @@ type Secrets struct {
 	known   map[uint32]string                            // see checkpoint.Bindings.KnownColumns
 	holders map[string]uint32                            // the table whose columns are known under each schema.table
 	before  sentColumns
+	// namesakes has the withheld columns that do not look like secrets, for the tables of later tenants.
+	namesakes map[tenantColumn]bool
 }
 
 // sentColumns is what a checkpoint shows about the columns that were sent.
@@ -179,6 +181,11 @@ func (s *Secrets) Observe(table uint32, number int16, column string, looksSecret
 	withheld = s.Withheld(table)[number] != "" || s.Withholds(table, column, looksSecret)
 	if withheld {
 		s.set(table, number, checkpoint.SecretColumn{Name: column})
+	}
+	if withheld && !looksSecret {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.namesakes[s.tenantColumn(table, column)] = true
 	}
 	return withheld
 }
