@@ -54,6 +54,7 @@ func (s *Surveyor) checkTopics(ctx context.Context, v *Result) (found []SetAside
 		found = append(found, a)
 	}
 	tables = without(tables, found)
+	s.findUnreadTopics(v, tables) // first, because a topic is judged as soon as its content is known
 	if err := s.findContents(ctx, v, tables); err != nil {
 		return nil, err
 	}

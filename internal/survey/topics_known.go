@@ -7,6 +7,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/replication"
 )
 
 // knownTopics holds the topics that a checkpoint knows. A member's topic without an ID did not exist when it was
@@ -41,8 +42,27 @@ func (k knownTopics) has(topic, id string) bool {
 	return k[checkpoint.Topic{Name: topic, ID: id}] || k[checkpoint.Topic{Name: topic, ID: anyID}]
 }
 
-// KnowsTopic implements kafka.TopicSpec.IsKnown for the checkpoint of the last start. Any goroutine may call it.
+// findUnreadTopics notes the topics of the tables whose rows are not read. They are used with any cleanup.policy,
+// because no read would replace the changes that are dropped while such a table is set aside. A first start is refused
+// instead, which drops nothing.
+func (s *Surveyor) findUnreadTopics(v *Result, tables []replication.Table) {
+	unread := map[string]bool{}
+	for _, t := range tables {
+		if !s.wantsRows(t) && !v.isFirstStart() {
+			unread[s.TableTopic(t.Schema, t.Name)] = true
+		}
+	}
+	s.topics.unread.Store(&unread)
+}
+
+func (v *Result) isFirstStart() bool { return !v.in.Streaming && v.in.Checkpoint.IsZero() }
+
+// KnowsTopic implements kafka.TopicSpec.IsKnown for the checkpoint of the last start, and for findUnreadTopics. Any
+// goroutine may call it.
 func (s *Surveyor) KnowsTopic(topic, id string) bool {
+	if unread := s.topics.unread.Load(); unread != nil && (*unread)[topic] {
+		return true
+	}
 	known := s.topics.known.Load()
 	return known == nil || known.has(topic, id)
 }
@@ -55,7 +75,7 @@ func (a SetAside) isUncompacted() bool {
 
 // refuseUncompacted refuses a first start with such tables. Nothing is running yet that a refusal could interrupt.
 func (v *Result) refuseUncompacted(found []SetAside) error {
-	if v.in.Streaming || !v.in.Checkpoint.IsZero() {
+	if !v.isFirstStart() {
 		return nil
 	}
 	var refusals []error

@@ -26,6 +26,28 @@ func TestAFirstStartIsRefusedUntilAConsumersTopicIsCompacted(t *testing.T) {
 	r.Kafka.WaitCommitted(t, r.Name+".public.orders", 1)
 }
 
+// No read would bring the changes that are dropped while such a table is set aside.
+func TestATableThatIsNotReadDoesNotWaitForCompaction(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE TABLE other (id int PRIMARY KEY)`)
+	b.set("snapshot.exclude", []string{"public.unread*"})
+	b.untilCaughtUp()
+	b.kafka.CreateTopic(t, b.topic("unread_before"), 1)
+	b.kafka.CreateTopic(t, b.topic("unread_after"), 1)
+	b.pg.Exec(`CREATE TABLE unread_before (id int PRIMARY KEY)`)
+	p := b.stream()
+	b.pg.Exec(`CREATE TABLE unread_after (id int PRIMARY KEY); CREATE TABLE later (id int PRIMARY KEY)`)
+	b.waitRead(p, "public.later")
+	if aside := b.status(p).SetAside; len(aside) > 0 {
+		t.Fatalf("set aside: %+v", aside)
+	}
+	for _, table := range []string{"unread_before", "unread_after"} {
+		b.pg.Exec(`INSERT INTO ` + table + ` VALUES (1)`)
+		b.wantIDs(table, []int{1})
+	}
+	b.stop(p)
+}
+
 //test:real-kafka
 func TestOnlyTheTableOfANewUncompactedTopicWaits(t *testing.T) {
 	t.Parallel()
