@@ -88,6 +88,9 @@ func NewStore(cl *kgo.Client, o StoreOptions) *Store {
 	return &Store{cl: cl, adm: kadm.NewClient(cl), o: o, leader: -1, decompressor: kgo.DefaultDecompressor()}
 }
 
+// Client returns the client that s uses.
+func (s *Store) Client() *Client { return s.cl }
+
 // EnsureTopic creates the checkpoint topic if it is missing, and waits for its leader. It never alters an existing
 // topic. It returns a *checkpoint.Refusal if retention could empty the topic, or if a new one has several partitions.
 func (s *Store) EnsureTopic(ctx context.Context) error { return s.ensureTopic(ctx, false) }

@@ -15,13 +15,16 @@ import (
 type DryRun struct {
 	Poller *Poller
 	mapped *mapping.Book // by the last call of Tables outside a transaction
+	admin  *kafka.Client // of the last call of Facts, or nil
 }
 
 // Facts describes the database. Its checkpoint has only the stored mappings. store may be nil.
-func (*DryRun) Facts(ctx context.Context, conn *replication.Conn, store *kafka.Store) (replication.Facts, error) {
+func (d *DryRun) Facts(ctx context.Context, conn *replication.Conn, store *kafka.Store) (replication.Facts, error) {
 	db, err := replication.ReadDatabase(ctx, conn)
 	f := replication.Facts{Database: db}
+	d.admin = nil
 	if err == nil && store != nil {
+		d.admin = store.Client()
 		f.Checkpoint.Bindings, err = store.LoadMappings(ctx)
 	}
 	return f, err
@@ -32,7 +35,8 @@ func (d *DryRun) Tables(
 	ctx context.Context, conn *replication.Conn, f replication.Facts,
 ) (p survey.Preview, err error) {
 	s := &session{p: d.Poller, log: d.Poller.o.Logger, conn: conn, catalog: kafka.NewTopics(nil)}
-	s.mappings = mapping.NewBook(f.Checkpoint.Bindings)
+	s.admin, s.mappings = d.admin, mapping.NewBook(f.Checkpoint.Bindings)
+	s.storesMappings, s.hasRun = d.Poller.o.EventsWait, f.Checkpoint.Bindings != nil
 	// A connector that stores its mappings has made them before the migration, even if a database in CI has none.
 	if conn.PgConn().TxStatus() != 'T' {
 		d.mapped = s.mappings

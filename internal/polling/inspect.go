@@ -180,6 +180,9 @@ func (s *session) inspectTable(ctx context.Context, f *schema, o Outbox, rel *re
 	if err := s.checkGuess(ctx, mark, isNew); err != nil {
 		return nil, err
 	}
+	if err := s.checkBinaryKey(ctx, o, rel); err != nil {
+		return nil, err
+	}
 	s.logOnce(o.name(), func() {
 		e := s.log.Info().Str("table", o.name()).Strs("columns", recognised)
 		if mark.Order.Lead != "" {

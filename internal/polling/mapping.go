@@ -22,15 +22,15 @@ var errUnfit = errors.New("polling waits for a table")
 // outlast the process only with dead-letter.events: wait.
 func (s *session) inspectMapped(ctx context.Context, store *kafka.Store) error {
 	s.mappings = s.p.mappings.Load().Copy()
-	stores := s.p.o.EventsWait
+	s.storesMappings = s.p.o.EventsWait
 	var stored *checkpoint.Bindings
-	if stores {
+	if s.storesMappings {
 		var err error
 		if stored, err = store.LoadMappings(ctx); err != nil {
 			if err := s.doWithoutStore(err); err != nil {
 				return err
 			}
-			stores = false
+			s.storesMappings = false
 		} else if stored != nil {
 			s.mappings = mapping.NewBook(stored)
 		}
@@ -38,14 +38,14 @@ func (s *session) inspectMapped(ctx context.Context, store *kafka.Store) error {
 	if err := s.sender.Begin(ctx, s.conn, checkpoint.Checkpoint{Bindings: s.mappings.Copy().Bind(stored)}); err != nil {
 		return err
 	}
-	hasRun := stored != nil || s.p.Started()
-	s.waitsForFile = s.p.o.EventsWait && hasRun
+	s.hasRun = stored != nil || s.p.Started()
+	s.waitsForFile = s.p.o.EventsWait && s.hasRun
 	if err := s.inspect(ctx); s.waitsForFile && errors.Is(err, outbox.ErrNoMark) {
 		return connector.WaitFor(errUnfit, err)
 	} else if err != nil {
 		return err
 	}
-	if stores {
+	if s.storesMappings {
 		if err := s.storeMappings(ctx, store, stored); err == nil {
 			s.store = store
 		} else if err := s.doWithoutStore(err); err != nil {

@@ -51,10 +51,12 @@ type session struct {
 	topicTime   time.Duration    // for which the current round has waited for topics
 	topicErrors map[string]error // of awaitTopic, until a row needs the topic
 
-	mappings     *mapping.Book
-	waitsForFile bool      // an entry that does not fit its table is not refused
-	waitingSince time.Time // when the first event of this session had to wait, or zero
-	failedShard  int64     // of the last row that could not be routed
+	mappings       *mapping.Book
+	storesMappings bool
+	hasRun         bool      // in this process, or in one that has stored its mappings
+	waitsForFile   bool      // an entry that does not fit its table is not refused
+	waitingSince   time.Time // when the first event of this session had to wait, or zero
+	failedShard    int64     // of the last row that could not be routed
 }
 
 func (p *Poller) session(ctx context.Context) error {

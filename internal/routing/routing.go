@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 
 	"github.com/rs/zerolog"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/internal/routing/toast"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -57,6 +59,11 @@ type Stream struct {
 func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	o, l, cp := in.Options, in.Lookup, in.Checkpoint
 	resolveConnect(&o, cp)
+	if isCommand := stream == nil || stream.Slot == ""; isCommand {
+		if err := keepTextKeys(&o, cp); err != nil {
+			return r, err
+		}
+	}
 	r.Placements = placement.NewBook(cp)
 	o.Placer, o.Mapper = r.Placements, in.mapper()
 	if o.WithholdSecrets {
@@ -123,6 +130,20 @@ func NewStatic(in Input, preload ...*replication.Relation) (*router.Router, erro
 		}
 	}
 	return router.NewRouter(o, in.Topics)
+}
+
+// keepTextKeys lets a command send the bytea keys that the connector has sent last, also as the first command after an
+// upgrade. The connector itself refuses to start until the file has binary-key.
+func keepTextKeys(o *router.Options, cp checkpoint.Checkpoint) error {
+	state, err := gapstate.Of(cp)
+	if err != nil || cp.IsZero() || !state.MayHaveTextKeys(*o, cp.Bindings) {
+		return err
+	}
+	o.Outbox = slices.Clone(o.Outbox)
+	for i, entry := range o.Outbox {
+		o.Outbox[i].BinaryKey = entry.BinaryKey && !entry.BinaryKeyImplied
+	}
+	return nil
 }
 
 // resolveConnect decides format.kafka-connect: auto. A connector that an earlier release has begun keeps its records,
