@@ -67,7 +67,8 @@ func (s *session) ranBefore(ctx context.Context) (ran, isKnown bool, err error) 
 // been stored by default for as long as keys have been binary, so stored mappings end the doubt. So does a first start
 // that stores them.
 func (s *session) checkBinaryKey(ctx context.Context, o Outbox, rel *replication.Relation) error {
-	if s.admin == nil || s.hasRun || !s.router.OutboxEntry(rel).BinaryKeyImplied {
+	lacksKafka := s.admin == nil && s.storesMappings // a dry run, which has not seen the mappings
+	if lacksKafka || s.hasRun || !s.router.OutboxEntry(rel).BinaryKeyImplied {
 		return nil
 	}
 	if binary, err := s.router.HasBinaryKey(rel); err != nil || !binary {
