@@ -58,7 +58,7 @@ func (s *State) UseEntries(o router.Options, now time.Time, isFirst bool) {
 	if !isSame && !isFirst {
 		s.EntriesSince = now
 	}
-	s.Entries = hash
+	s.Entries, s.BinaryKeys = hash, true
 }
 
 // MayHaveTextKeys reports whether the entries without binary-key may have sent bytea keys as text. b is the
@@ -70,8 +70,9 @@ func (s *State) MayHaveTextKeys(o router.Options, b *checkpoint.Bindings) bool {
 	case hashEntries(o, lacksBinaryKey), hashEntries(o, anyEntry):
 		return true
 	}
-	// The entries were edited too. Secrets have been withheld by default for as long as keys have been binary.
-	return b == nil || !b.WithholdsSecrets
+	// The entries were edited too. Before BinaryKeys, the files that withheld secrets by default had binary keys.
+	withheld := b != nil && b.WithholdsSecrets
+	return !s.BinaryKeys && !withheld
 }
 
 func noEntry(outbox.Options) bool          { return false }

@@ -56,8 +56,8 @@ func TestTheDefaultOfBinaryKeyIsNoEdit(t *testing.T) {
 		return o
 	}
 	for _, c := range []struct {
-		was, is                 string
-		withheld, text, wasEdit bool
+		was, is                        string
+		withheld, noted, text, wasEdit bool
 	}{
 		{was: "ff", is: "--", text: true},
 		{was: "ff", is: "f-", withheld: true, text: true},
@@ -67,9 +67,12 @@ func TestTheDefaultOfBinaryKeyIsNoEdit(t *testing.T) {
 		{was: "ft", is: "f-"},
 		{was: "ff", is: "e-", text: true, wasEdit: true},
 		{was: "tt", is: "e-", withheld: true, wasEdit: true},
+		{was: "--", is: "e-", noted: true, wasEdit: true}, // with source.secrets: send
+		{was: "ff", is: "--", noted: true, text: true},
 	} {
 		var s State
 		s.UseEntries(file(c.was), time.Time{}, true)
+		s.BinaryKeys = s.BinaryKeys && c.noted // earlier releases did not note it
 		text := s.MayHaveTextKeys(file(c.is), &checkpoint.Bindings{WithholdsSecrets: c.withheld})
 		s.UseEntries(file(c.is), time.Unix(1, 0), false)
 		if wasEdit := !s.EntriesSince.IsZero(); text != c.text || wasEdit != c.wasEdit {

@@ -33,6 +33,8 @@ type State struct {
 	// another event, or none. That time is zero if they have been the same since the first start.
 	Entries      string    `json:"entries,omitempty"`
 	EntriesSince time.Time `json:"entries_since,omitzero"`
+	// BinaryKeys means that Entries is from a release in which binary-key is true by default.
+	BinaryKeys bool `json:"binary_keys,omitempty"`
 	// Routes has a hash of each outbox entry's name and way of choosing topics. The event of a row from before Rerouted
 	// may be in another topic than the current settings choose.
 	Routes   []string  `json:"routes,omitempty"`
