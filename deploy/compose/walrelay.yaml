@@ -4,7 +4,6 @@ source:
   dsn: postgres://postgres:${PGPASSWORD}@db:5432/shop
 outbox:
   - table: public.outbox
-    topic: "outbox.event.{event_type}"
 kafka:
   brokers: [kafka:9092]
 admin:

@@ -36,13 +36,9 @@ type layout struct{ documented, retries, noNumbers bool }
 // IsGuess reports whether the mark is a column status that the entry does not describe.
 func (t *Table) IsGuess() bool { return t.layout != nil }
 
-// HasGuesses reports whether RefuseGuesses has anything to judge.
-func (t *Table) HasGuesses() bool { return t.IsGuess() || t.ignoredKey != nil || t.splitsKeys }
-
 // RefuseGuesses is for the first start with an outbox. It refuses what init does not guess either: what a number in
-// status means, that the event id is the key although a column looks like one, and that the events of one key may go to
-// several topics. A connector that has sent events of the outbox must keep its guesses. readsMark means that the mark
-// selects the rows to send.
+// status means, and that the event id is the key although a column looks like one. A connector that has sent events of
+// the outbox must keep its guesses. readsMark means that the mark selects the rows to send.
 func (t *Table) RefuseGuesses(ctx context.Context, conn *replication.Conn, readsMark bool) error {
 	var refusals []error
 	if needsMark := readsMark || t.After != Keep; needsMark && t.IsGuess() && t.Published == "1" {
@@ -57,14 +53,6 @@ func (t *Table) RefuseGuesses(ctx context.Context, conn *replication.Conn, reads
 	}
 	if t.ignoredKey != nil {
 		refusals = append(refusals, t.ignoredKey)
-	}
-	if t.splitsKeys {
-		refusals = append(refusals, &checkpoint.Refusal{
-			What: "outbox table " + t.String() + " has no aggregate type, so each event type would get its own topic",
-			Risk: "Kafka orders only within a topic, so the events of one key would not be in order",
-			Remedy: `in its outbox entry write topic: "{prefix}.events", ` +
-				`or topic: "outbox.event.{event_type}" if the order does not matter`,
-		})
 	}
 	return errors.Join(refusals...)
 }

@@ -44,7 +44,6 @@ type Table struct {
 	layout  *layout // not nil if Mark is a guess; see CheckGuess
 
 	ignoredKey *checkpoint.Refusal // KeyWarning, for a new outbox
-	splitsKeys bool                // see outbox.Columns
 
 	keyWithoutIndex []string // identifies a row if the table has no unique index; see extendKey
 }
@@ -78,7 +77,7 @@ func ReadTable(
 	order := orderFacts{ColumnFacts: facts, recognised: b, columns: c, mapped: entry.Columns}
 	t := Table{
 		OID: rel.OID, Schema: rel.Schema, Name: rel.Name, After: after, EventID: c.EventID, Created: c.Created,
-		Where: c.Where, Order: newOrder(rel, order), splitsKeys: c.SplitsKeys,
+		Where: c.Where, Order: newOrder(rel, order),
 	}
 	t.extendKey(ofPartitions)
 	if t.ignoredKey = ignoredKey(rel, c, entry); t.ignoredKey != nil {

@@ -14,7 +14,7 @@ import (
 // checkGuess refuses to begin polling a table by a guess. If the connector polled it before, it only warns. isNew means
 // that the table has no stored mapping.
 func (s *session) checkGuess(ctx context.Context, t outbox.Table, isNew bool) error {
-	if !t.HasGuesses() {
+	if !t.IsGuess() && t.KeyWarning == "" {
 		return nil
 	}
 	known, err := s.polledBefore(ctx, t)

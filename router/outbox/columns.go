@@ -245,13 +245,11 @@ type Columns struct {
 	Key []string
 	// Where is the SQL condition for rows that are events. It is never NULL. It is empty if all rows are events.
 	Where string
-	// SplitsKeys means that the default topic is chosen by the event type, although events can share a key.
-	SplitsKeys bool
 }
 
 // Columns returns the columns that readers of the table need. p must be the plan of a table.
 func (p *Plan) Columns() Columns {
-	c := Columns{Where: p.whereSQL(), SplitsKeys: p.topicByType && p.route == nil && p.sharesKeys()}
+	c := Columns{Where: p.whereSQL()}
 	if i := p.IDColumn(); i >= 0 {
 		c.EventID = p.columnName(i)
 	}

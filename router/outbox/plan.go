@@ -20,9 +20,8 @@ type Plan struct {
 	// schema and table are the configured name, which a renamed table keeps.
 	schema, table string
 	// configured is Options.Columns.
-	configured  map[string]string
-	topic       *rowTemplate
-	topicByType bool // topic is the default of a table without an aggregate type
+	configured map[string]string
+	topic      *rowTemplate
 	// topicWithoutAggregate is the default topic for messages that lack an aggregate type. It is nil for tables.
 	topicWithoutAggregate *rowTemplate
 	// key is the key template. If it is nil or produces no text, keyColumns are tried in order.

@@ -50,22 +50,13 @@ func (p *Plan) defaultTopic() {
 			parts:  []templatePart{{literal: defaultTopicStart, column: -1}, {column: p.fields[f], name: name}},
 		}
 	}
-	p.topic, p.topicByType = of(fieldType, "event_type"), p.fields[fieldAggregateType] < 0
+	p.topic = of(fieldType, "event_type")
 	if p.fields[fieldAggregateType] >= 0 {
 		if p.source.isMessage() {
 			p.topicWithoutAggregate = p.topic
 		}
 		p.topic = of(fieldAggregateType, "aggregate_type")
 	}
-}
-
-// sharesKeys reports whether the key is made from anything but the event id.
-func (p *Plan) sharesKeys() bool {
-	isOther := func(column int) bool { return column >= 0 && column != p.fields[fieldID] }
-	if p.key == nil {
-		return slices.ContainsFunc(p.keyColumns, isOther)
-	}
-	return slices.ContainsFunc(p.key.parts, func(part templatePart) bool { return isOther(part.column) })
 }
 
 // applyTopicPrefix replaces {prefix} in the topic with a replay's prefix, or prepends it if there is no {prefix}.

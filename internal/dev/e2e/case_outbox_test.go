@@ -34,7 +34,7 @@ func newOutboxScenario(t *testing.T, table, schema string, options ...harness.PG
 	t.Helper()
 	c := newScenario(t, options...)
 	c.pg.Exec(schema)
-	return c.set(yamlMap{"outbox": []yamlMap{{"table": table, "topic": "outbox.event.{event_type}"}}})
+	return c.set(yamlMap{"outbox": []yamlMap{{"table": table}}})
 }
 
 // insertEvent returns the SQL that inserts one event. Its type is the connector's name, so its topic is unique.
@@ -125,7 +125,7 @@ func newScenarioWithOwnKafka(t *testing.T) *scenario {
 func TestAStaleEventNeverFollowsANewerOne(t *testing.T) {
 	t.Parallel()
 	const aggregates, writers = 100, 10
-	c := newScenarioWithOwnKafka(t).set(yamlMap{"topics": yamlMap{"partitions": 6}}).setAfter(nil)
+	c := newScenarioWithOwnKafka(t).set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox"}}, "topics": yamlMap{"partitions": 6}})
 	c.pg.Exec(outboxSchema)
 	c.start()
 	kill := func() {

@@ -330,7 +330,7 @@ func TestMarksThatAreNotAllowedAreRefusedAtTheStart(t *testing.T) {
 			b.set("source.publication-mode", "existing")
 			b.set("source.publication", "p")
 			b.set("source.tables", []string{"nothing.*"})
-			b.set("outbox", []map[string]any{{"table": "public.outbox", "after": tt.after, "topic": "outbox.event.{event_type}"}})
+			b.set("outbox", []map[string]any{{"table": "public.outbox", "after": tt.after}})
 			for i := range tt.want {
 				tt.want[i] = strings.ReplaceAll(tt.want[i], "%[1]s", own)
 			}

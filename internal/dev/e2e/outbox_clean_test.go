@@ -125,7 +125,7 @@ func cleanOldPartitions(t *testing.T, options ...harness.PGOption) {
 // An aggregate over no rows is NULL, not 0. While Kafka is down, nothing else shows how long an event has waited.
 func TestPendingRowsAreCountedWhileKafkaIsDown(t *testing.T) {
 	t.Parallel()
-	c := newScenarioWithOwnKafka(t).set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "after": "mark", "topic": "outbox.event.{event_type}"}}, "admin": yamlMap{"listen": "127.0.0.1:0"}, "snapshot": yamlMap{"mode": "initial"}})
+	c := newScenarioWithOwnKafka(t).set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "after": "mark"}}, "admin": yamlMap{"listen": "127.0.0.1:0"}, "snapshot": yamlMap{"mode": "initial"}})
 	c.pg.Exec(outboxSchema)
 	c.kafka.Kill(0)
 	c.launch()

@@ -206,28 +206,3 @@ func TestACompactedEventTopicCausesAWarning(t *testing.T) {
 		t.Errorf("the status does not warn: %s", status)
 	}
 }
-
-func TestOnlyTheFirstStartRefusesToSplitAKeysEventsByType(t *testing.T) {
-	t.Parallel()
-	for _, mode := range []string{"wal", "polling"} {
-		t.Run(mode, func(t *testing.T) {
-			t.Parallel()
-			c := newMarkingScenario(t, outboxSchema, nil)
-			if mode == "polling" {
-				c.setPolling(nil)
-			}
-			use := func(entry yamlMap) {
-				entry["table"], entry["after"] = "public.outbox", "mark"
-				c.set(yamlMap{"outbox": []yamlMap{entry}})
-			}
-			use(yamlMap{})
-			c.expectCommand(4, `topic: "{prefix}.events"`, "run", "--until-caught-up")
-			use(yamlMap{"key": "{event_id}"})
-			c.expectCommand(0, "", "check")
-			use(yamlMap{"topic": "{prefix}.events"})
-			c.catchUp()
-			use(yamlMap{})
-			c.catchUp()
-		})
-	}
-}

@@ -42,9 +42,6 @@ func TestAnOutboxColumnThatIsNotStreamedIsRefused(t *testing.T) {
 			b := newFixtureOn(t, harness.Postgres(t, harness.Major(17)), harness.Kafka(t))
 			b.pg.Exec(tt.table)
 			outbox := map[string]any{"table": "public.ob"}
-			if tt.outbox["route"] == nil {
-				outbox["topic"] = "outbox.event.{event_type}"
-			}
 			for key, value := range tt.outbox {
 				outbox[key] = value
 			}

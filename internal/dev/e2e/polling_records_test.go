@@ -98,9 +98,6 @@ func TestPollingMakesTheRecordsThatTheWALMakes(t *testing.T) {
 			c.setDatabase("bytea_output", "escape")
 			c.pg.Exec(strings.ReplaceAll(tt.table, "NAME", c.name))
 			entry := yamlMap{"table": "public.outbox"}
-			if tt.entry["route"] == nil && !strings.Contains(tt.table, "aggregate_type") {
-				entry["topic"] = "outbox.event.{event_type}"
-			}
 			mergeYAML(entry, withName(tt.entry, c.name))
 			c.set(yamlMap{"outbox": []yamlMap{entry}, "topics": yamlMap{"replication-factor": 1, "config": yamlMap{"max.message.bytes": "1000000"}}})
 			c.start()

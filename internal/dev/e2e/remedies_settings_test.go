@@ -54,7 +54,7 @@ func TestPrintedYAMLEndsItsFinding(t *testing.T) {
 		box   = table + ", event_type text, payload jsonb"
 		row   = "; INSERT INTO @.t VALUES (1, 'e', '{}'"
 		own   = ", tables: [@.*]"
-		entry = "outbox: [{table: @.t, topic: events, %}]"
+		entry = "outbox: [{table: @.t, %}]"
 	)
 	for i, c := range []struct{ sql, source, more, printed string }{
 		{table + `, "Api: Token" text, "*password" text, api_token text)`, own + ", columns: {%}", "", `add (.*) to hide`},

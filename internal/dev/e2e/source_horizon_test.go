@@ -16,7 +16,7 @@ import (
 func TestACrashMovesTheSlotBackBeforeAPublication(t *testing.T) {
 	t.Parallel()
 	b := newFixtureOn(t, harness.Postgres(t, harness.Dedicated(), harness.Setting("checkpoint_timeout", "1h")), harness.Kafka(t))
-	b.set("outbox", []map[string]any{{"table": "public.ev", "snapshot": "all", "topic": "outbox.event.{event_type}"}})
+	b.set("outbox", []map[string]any{{"table": "public.ev", "snapshot": "all"}})
 	b.set("snapshot.mode", "initial")
 	b.pg.Exec(fmt.Sprintf(`CREATE TABLE t (id int PRIMARY KEY);
 		CREATE TABLE ev (id int PRIMARY KEY, event_type text DEFAULT '%s', aggregate_id text DEFAULT 'a', payload jsonb DEFAULT '{}')`, b.name))
