@@ -81,9 +81,12 @@ func (r *oldRecords) store(t snapshot.Table, member checkpoint.Member, sameSessi
 	next.Cleanup = r.nextCleanup(t, was.Cleanup)
 	r.members.SetContent(t.String(), next.String())
 	hasRecords := r.o.Planner.Checkpoint.Partitions[topic.Name] > 0
+	_, otherKeys := changes[stale.WhyKeySettings]
+	_, otherFormat := changes[stale.WhyFormat]
+	mayRepair := r.schedule.Wanted(t) && !otherKeys && !otherFormat // a repair would end their warnings too
 	for _, why := range slices.Sorted(maps.Keys(changes)) {
 		if hasRecords || why.LacksValue() { // the stream may still bring rows from before the DDL
-			r.mark(t, why, changes[why])
+			r.mark(t, why, changes[why], mayRepair)
 		}
 	}
 }
@@ -119,13 +122,13 @@ func (r *oldRecords) describe(t snapshot.Table, member checkpoint.Member) conten
 	return table
 }
 
-func (r *oldRecords) mark(t snapshot.Table, why stale.Subject, columns []string) {
+func (r *oldRecords) mark(t snapshot.Table, why stale.Subject, columns []string, mayRepair bool) {
 	switch {
 	case why == stale.WhyKeySettings: // the deletes of a repair would send the former keys once more, in clear
 		r.warn(t, why, columns, stale.NewTopic)
 	case why == stale.WhyFormat: // a new consumer would still meet the former one first
 		r.warn(t, why, columns, stale.NewTopicOrReplace)
-	case !r.schedule.Wanted(t):
+	case !mayRepair:
 		r.warn(t, why, columns, stale.Resend)
 	case why == stale.WhyColumnExcluded:
 		r.members.MarkDue(t, tablestate.Need{Cause: policy.Rewrite, Why: why})

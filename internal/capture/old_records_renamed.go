@@ -48,7 +48,7 @@ func (r *oldRecords) checkNames(ctx context.Context, c *replication.Change) erro
 		need := tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyValueLacking}
 		r.members.MarkDueAfterPoll(t, need, c.Txn.CommitLSN+1)
 	} else {
-		r.mark(t, stale.WhyValueLacking, nil)
+		r.mark(t, stale.WhyValueLacking, nil, r.schedule.Wanted(t))
 	}
 	return nil
 }

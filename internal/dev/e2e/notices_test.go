@@ -25,7 +25,7 @@ func inTopic(log *cdctest.Log, suffix string) []cdctest.Record {
 func TestNoticesSurviveKillsInACutTransaction(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{
-		"source":   yamlMap{"columns": yamlMap{"public.t": yamlMap{"exclude": []string{"secret"}}}},
+		"source":   yamlMap{"columns": yamlMap{"public.t": yamlMap{"exclude": []string{"secret"}, "include": []string{"*", "b"}}}},
 		"snapshot": yamlMap{"mode": "initial"},
 		"batch":    yamlMap{"max-records": 10},
 		"topics": yamlMap{

@@ -67,7 +67,7 @@ func TestOldRecordsAreRepaired(t *testing.T) {
 	c.set(yamlMap{"topics": yamlMap{"schema-changes": "{prefix}.ddl"}})
 	c.catchUp()
 	c.pg.Exec("ALTER TABLE t ADD n int, DROP v")
-	c.ruleForT(yamlMap{"exclude": []string{"token"}})
+	c.ruleForT(yamlMap{"exclude": []string{"token"}, "include": []string{"*", "n", "unit", "currency", "coin"}})
 	c.catchUpWithoutWork()
 
 	c.migrateAsForecast(`ALTER TABLE t ADD unit text DEFAULT 'EUR'; ALTER TABLE p ADD n int DEFAULT 7;
@@ -114,11 +114,12 @@ func TestOldRecordsAreReportedUntilTheirRemedyIsApplied(t *testing.T) {
 	}
 	warns("")
 	c.set(yamlMap{"format": yamlMap{"envelope": false}})
-	warns("old:format")
+	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256"}})
+	warns("old:columnsold:format")
 	c.expectOutput("snapshot --table t --replace", 0)
 	warns("")
-	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256", "id": "sha256"}})
-	warns("old:keys")
+	c.ruleForT(yamlMap{"mask": yamlMap{"v": "null", "id": "sha256"}})
+	warns("old:columnsold:keys")
 	c.set(yamlMap{"topics": yamlMap{"overrides": yamlMap{"public.t": yamlMap{"topic": c.name + ".masked"}}}})
 	warns("")
 	c.expectRecordsWith("masked", `"v"`, 3)
