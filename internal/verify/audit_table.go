@@ -100,14 +100,17 @@ func (c *tablePass) auditOrder(ctx context.Context, o *snapshot.Order) error {
 	if err := c.audit.pace(); err != nil {
 		return err
 	}
-	if limit := c.audit.task.Limit; limit > 0 && c.report.Rows > limit { // the table has no estimate, or a wrong one
-		return errTooLarge
-	}
 	limited, cancel := context.WithTimeout(ctx, rangeTimeout)
 	defer cancel()
 	before := c.report.Rows
-	if err := c.readOrder(limited, o, func() {}); err != nil || c.audit.search() == nil {
+	if err := c.readOrder(limited, o, func() {}); err != nil {
 		return err
+	}
+	if limit := c.audit.task.Limit; limit > 0 && c.report.Rows > limit { // the table has no estimate, or a wrong one
+		return errTooLarge
+	}
+	if c.audit.search() == nil {
+		return nil
 	}
 	return c.audit.search().Progress.Add(ctx, c.report.Rows-before)
 }
