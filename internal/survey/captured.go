@@ -60,8 +60,9 @@ func (s *Surveyor) refuseMistakes(v *Result) error {
 	return errors.Join(append(problems, s.refuseMisspelled(v))...)
 }
 
-// RefusesStart reports, for a table of a Preview, whether refuseMistakes refuses a start because of it.
-func (a SetAside) RefusesStart() bool { return a.mistake && a.intact }
+// RefusesEdit reports, for a table of a Preview, whether an edit of the file must not cause this: refuseMistakes would
+// refuse the start, or an entry seems to have a misspelling of the table's name.
+func (a SetAside) RefusesEdit() bool { return a.mistake && a.intact || a.misnamed }
 
 // refuseMisspelled refuses an entry of source.tables that matches nothing, if a captured table is no longer selected.
 func (s *Surveyor) refuseMisspelled(v *Result) error {

@@ -66,7 +66,7 @@ func (s *recordedStart) Tables(
 func (s *recordedStart) tolerated(o *Options) func(Finding) bool {
 	mistakes, needed := map[string]bool{}, s.tableTopics(o)
 	for _, a := range s.preview.SetAside {
-		mistakes[a.Table] = a.RefusesStart()
+		mistakes[a.Table] = a.RefusesEdit()
 	}
 	return func(f Finding) bool {
 		if s.checkpoint.IsZero() { // a first start refuses more

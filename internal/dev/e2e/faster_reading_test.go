@@ -20,7 +20,7 @@ func TestStreamedTransactionsAndBacklogsGiveThePlainStreamsRecords(t *testing.T)
 	u.dsn, u.broker = u.pg.DSN(), kafka.Brokers()[0]
 	u.pg.Exec(`ALTER DATABASE ` + u.pg.Name + ` SET logical_decoding_work_mem = '64kB'`)
 	configure := func(source string) {
-		u.configure(name, ", tables: [public.orders]"+source, "", "topics: {partitions: 1}\nsnapshot: {mode: never}")
+		u.configure(name, ", tables: [public.orders]"+source, "", "topics: {partitions: 1}\nsnapshot: {mode: never}\nformat: {oversize: dead-letter}")
 	}
 	configure(", catch-up: {readers: 2}")
 	first := harness.Start(t, nil, "run", "-c", filepath.Join(u.dir, "c.yaml"))
