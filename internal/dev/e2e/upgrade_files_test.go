@@ -40,19 +40,24 @@ func leavesOf(t *testing.T, document string) (leaves []string) {
 	return leaves
 }
 
+// inChangelog matches the leaves that have an upgrade step: the retired keys, and the defaults that were not safe.
+var inChangelog = regexp.MustCompile(`/(defaults|old-records|added-values|limited|detached-partitions)[/ ]|` +
+	`^/(snapshot/reread-limit = 1000000|snapshot/delete-limit = 0|audit/repair = false|format/oversize = dead-letter|` +
+	`source/dropped-partitions/\*\.\* = keep)$`)
+
 func wantPromisedLeaves(t *testing.T, promised, current []string) {
 	t.Helper()
 	if len(promised) < 100 {
 		t.Errorf("the release has only %d values", len(promised))
 	}
 	for _, leaf := range promised {
-		if !slices.Contains(current, leaf) {
+		if !slices.Contains(current, leaf) && !inChangelog.MatchString(leaf) {
 			t.Errorf("only the release has %s", leaf)
 		}
 	}
 }
 
-// The schema shows the defaults of the latest set, so those are no promise. The files of init guard the defaults.
+// The files of init guard the defaults.
 func TestEachKeyOfTheLastReleaseKeepsItsTypeAndChoices(t *testing.T) {
 	t.Parallel()
 	index, promise := regexp.MustCompile(`\[\d+\]`), regexp.MustCompile(`^\S*/(type|enum) = `)
