@@ -9,7 +9,7 @@ import (
 
 // Each setting meets the defaults in the same records: a lookup, a withheld secret, the repair after an added
 // column, and compaction. Either erased data leaves the topic, or check warns.
-func TestSet2KeepsItsPromisesBesideOtherSettings(t *testing.T) {
+func TestTheDefaultsKeepTheirPromisesBesideOtherSettings(t *testing.T) {
 	t.Parallel()
 	const full = "ALTER TABLE t REPLICA IDENTITY FULL;"
 	source := func(key string, value any) yamlMap { return yamlMap{"source": yamlMap{key: value}} }
@@ -43,7 +43,7 @@ func TestSet2KeepsItsPromisesBesideOtherSettings(t *testing.T) {
 			c := newOldRecords(t, "CREATE TABLE t (id int PRIMARY KEY, email text, body text, password text);"+pair.sql+
 				"INSERT INTO t SELECT g, CASE WHEN g < 3 THEN 'erased@' END, "+largeNote+", 'hunter2' "+
 				"FROM unnest('{1,2,3,14}'::int[]) g")
-			c.set(pair.config)
+			c.set(source("columns", yamlMap{"public.t": yamlMap{"include": []string{"*", "unit"}}})).set(pair.config)
 			if pair.registry != "" {
 				c.set(yamlMap{"format": yamlMap{"key": pair.registry, "value": pair.registry}})
 				c.setRegistry(yamlMap{"url": fakeRegistry(t).URL()})
