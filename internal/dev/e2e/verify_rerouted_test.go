@@ -22,7 +22,7 @@ func changeOutbox(t *testing.T, entries ...map[string]any) (*snapshotFixture, *h
 		}
 		entry["table"] = "public.outbox"
 		b.set("outbox", []map[string]any{entry})
-		b.set("audit", map[string]any{"enabled": i == len(entries)-1, "budget": "50%"})
+		b.set("audit", map[string]any{"enabled": i == len(entries)-1, "budget": "50%", "interval": "0"})
 		p = b.stream()
 		b.pg.Exec(fmt.Sprintf(
 			"INSERT INTO outbox (aggregate_id, event_type, payload) VALUES ('a%d', 'paid', '{}'), ('b', 'sent', '{}')", i))
