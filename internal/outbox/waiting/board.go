@@ -124,7 +124,8 @@ func NewBoard(reg prometheus.Registerer, log zerolog.Logger) *Board {
 func (b *Board) Set(e *Error, wal replication.WAL, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.event == nil || b.event.Token() != e.Token() { // the status may hide its id, and the warning is rate-limited
+	// The status may hide its id, and the warning is rate-limited. The copies of one transaction share a token.
+	if b.event == nil || b.event.Token() != e.Token() || b.event.ID != e.ID {
 		b.log.Info().Str("event", e.ID).Str("token", e.Token()).Str("cause", e.Error()).
 			Msg("this instance stops at an event")
 	}
