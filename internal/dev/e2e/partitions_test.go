@@ -253,16 +253,6 @@ func TestDetachedAndDroppedPartitionsKeepTheirRowsUntilAnApproval(t *testing.T) 
 	b.expectTopicMatchesP(p)
 }
 
-// repair runs a command exactly as the connector suggested it.
-func (b *partitionsFixture) repair(p *harness.Proc, command string) {
-	b.t.Helper()
-	args := strings.Fields(strings.Replace(command, "FILE", p.ConfigFile, 1))
-	if out, err := exec.CommandContext(b.t.Context(), harness.Binary(b.t), args[1:]...).CombinedOutput(); err != nil {
-		b.t.Fatalf("%s: %v: %s", command, err, out)
-	}
-	b.waitReplaced(p)
-}
-
 func (b *partitionsFixture) waitReplaced(p *harness.Proc) {
 	b.t.Helper()
 	harness.WaitFor(b.t, "the table to be emptied", snapshotTimeout, func() (bool, error) {
