@@ -44,6 +44,7 @@ type operator struct {
 	status    status
 	err       error    // of the last request, which fails during a restart
 	incident  string   // what each notice of this month must name, or "" if there must be none
+	earlier   []string // this month's other incidents
 	tolerated []string // parts of this month's true warnings that need nobody
 	seen      map[notice]bool
 }
@@ -116,14 +117,16 @@ func (o *operator) judgeText(text string, warning bool) {
 }
 
 func (o *operator) explains(text string) bool {
-	return o.incident != "" && strings.Contains(text, o.incident)
+	return slices.ContainsFunc(append(o.earlier, o.incident), func(name string) bool {
+		return name != "" && strings.Contains(text, name)
+	})
 }
 
 // expect announces an incident, by the name that walrelay's messages must have.
 func (o *operator) expect(name string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.incident = name
+	o.incident, o.earlier = name, append(o.earlier, o.incident)
 }
 
 // tolerate announces warnings. None of them may be a problem, or outlast the month.
@@ -135,7 +138,7 @@ func (o *operator) tolerate(parts ...string) {
 
 // awaitCall waits until the status names the incident.
 func (o *operator) awaitCall() {
-	names := func(n notice) bool { return o.explains(n.Text) }
+	names := func(n notice) bool { return strings.Contains(n.Text, o.incident) }
 	if !eventually(func() bool { return slices.ContainsFunc(o.lastStatus().Details, names) }) {
 		o.report.fault(missingCalls, 1, "the status does not name %s", o.incident)
 		return
@@ -162,5 +165,5 @@ func (o *operator) endMonth() {
 	if !calm {
 		o.report.fault(needlessCalls, 1, "the month ends in phase %q with %+v, error %v", o.status.Phase, o.status.Details, o.err)
 	}
-	o.incident, o.tolerated, o.seen = "", nil, map[notice]bool{}
+	o.incident, o.earlier, o.tolerated, o.seen = "", nil, nil, map[notice]bool{}
 }

@@ -29,11 +29,11 @@ func (s *shop) rotateOutbox() {
 
 // loseSlot takes the slots from the connector for events, as a failover does, and follows the runbook.
 func (s *shop) loseSlot() {
-	slot := "walrelay_" + strings.ReplaceAll(s.Name, "-", "_")
-	if s.events != s.relay {
-		slot += "_events"
+	if s.events == s.relay { // tables would get their current rows instead of each change, which the consumer requires
+		return
 	}
-	slots := " FROM pg_replication_slots WHERE slot_name IN ('" + slot + "', '" + slot + "_anchor')"
+	slot := "walrelay_" + strings.ReplaceAll(s.Name, "-", "_") + "_events"
+	slots := " FROM pg_replication_slots WHERE starts_with(slot_name, '" + slot + "')"
 	s.events.tolerate("has yet to send the events of that gap")
 	s.events.process.Kill()
 	harness.WaitFor(s.t, "the release of the slots", harness.DefaultTimeout, func() (bool, error) {
