@@ -113,6 +113,7 @@ func (s *shop) rollBack() {
 			s.reportRows("the first consumer", table, s.compareFollower(table))
 		}
 	}
+	s.judgeWarehouse([]string{"addresses", "shipments"})
 	s.app.resume()
 	s.SQL(`BEGIN;
 		DROP TABLE experiments;
