@@ -28,7 +28,10 @@ func TestACrashAfterTheKafkaCommitAndBeforeTheConfirmRepeatsNothing(t *testing.T
 	proxy := harness.StartProxy(t, b.pg.Server.Addr())
 	b.set("source.dsn", b.pg.ProxyDSN(proxy.Addr()))
 	p := b.stream()
-	proxy.Hold(harness.ToServer) // this includes the status updates
+	// Only the stream loses its status updates, because a delivery may need a query on another connection.
+	if proxy.ForgetSome(harness.ToServer, "replication\x00database") == 0 {
+		t.Fatal("the proxy has no replication connection")
+	}
 	before := b.lsn(`SELECT pg_current_wal_insert_lsn()`)
 	b.pg.Exec(`INSERT INTO t SELECT generate_series(1, 100)`)
 	b.wantIDs("t", idRange(1, 100))

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -45,6 +46,7 @@ type Proxy struct {
 type pair struct {
 	client, server net.Conn
 	forgotten      Direction // read and thrown away, for as long as the connection lives
+	greeting       []byte    // what the client sent first
 }
 
 func (p *pair) reset() {
@@ -150,13 +152,19 @@ func (p *Proxy) Blackhole() {
 
 // Forget discards all further traffic of the open connections in this direction, and returns their number. New
 // connections work, as with a firewall that has lost its state.
-func (p *Proxy) Forget(d Direction) int {
+func (p *Proxy) Forget(d Direction) int { return p.ForgetSome(d, "") }
+
+// ForgetSome is Forget for the connections whose first message has this text.
+func (p *Proxy) ForgetSome(d Direction, text string) (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for pair := range p.pairs {
-		pair.forgotten |= d
+		if bytes.Contains(pair.greeting, []byte(text)) {
+			pair.forgotten |= d
+			n++
+		}
 	}
-	return len(p.pairs)
+	return n
 }
 
 // Release ends Hold and Blackhole.
@@ -281,6 +289,9 @@ func (p *Proxy) copy(conns *pair, dst, src net.Conn, d Direction) {
 // has ended.
 func (p *Proxy) forward(conns *pair, dst net.Conn, b []byte, d Direction) bool {
 	p.mu.Lock()
+	if d == ToServer && conns.greeting == nil {
+		conns.greeting = bytes.Clone(b)
+	}
 	if (p.held|p.swallow|conns.forgotten)&d != 0 {
 		p.delayed++
 	}
