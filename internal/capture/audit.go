@@ -32,8 +32,8 @@ func (g auditHost) OnlyCompletes(t snapshot.Table) bool {
 // Cancelled implements audit.Host.
 func (g auditHost) Cancelled(t snapshot.Table) bool {
 	p, _ := g.schedule.Progress(t.OID)
-	firstRead := p.Request == nil // its rows stay unsent after a dismissal too
-	return p.Cancelled && firstRead || stale.Cancelled.IsPending(g.Member(t.String()))
+	firstReadCancelled := p.Cancelled && p.Request == nil // its rows stay unsent after a dismissal too
+	return firstReadCancelled || stale.Cancelled.IsPending(g.Member(t.String()))
 }
 
 // RowsWhole implements audit.Host.

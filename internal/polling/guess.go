@@ -75,7 +75,8 @@ func (s *session) checkBinaryKey(ctx context.Context, o Outbox, rel *replication
 		return err
 	}
 	ran, isKnown, err := s.ranBefore(ctx)
-	if isFirstStart := isKnown && !ran; err != nil || isFirstStart && s.storesMappings {
+	firstStartStoresMappings := isKnown && !ran && s.storesMappings
+	if err != nil || firstStartStoresMappings {
 		return err
 	}
 	return &checkpoint.Refusal{

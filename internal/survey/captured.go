@@ -62,7 +62,10 @@ func (s *Surveyor) refuseMistakes(v *Result) error {
 
 // RefusesEdit reports, for a table of a Preview, whether an edit of the file must not cause this: refuseMistakes would
 // refuse the start, or an entry seems to have a misspelling of the table's name.
-func (a SetAside) RefusesEdit() bool { return a.mistake && a.intact || a.misnamed }
+func (a SetAside) RefusesEdit() bool {
+	refusesStart := a.mistake && a.intact
+	return refusesStart || a.misnamed
+}
 
 // refuseMisspelled refuses an entry of source.tables that matches nothing, if a captured table is no longer selected.
 func (s *Surveyor) refuseMisspelled(v *Result) error {

@@ -17,7 +17,8 @@ const CategorySQL = `CASE WHEN t.typoutput = 'pg_catalog.uuid_out'::regproc THEN
 
 const secretNumber = `cv[vc]2?|ssn|pan|pin|iban|credit_?card|(card|cc|social_security)_?(number|num|no)`
 
-// A new name refuses the start of each connector that has sent such a column, until its file decides about it.
+// These names must not grow: lineage.Secrets.WasSent assumes that every release has withheld them. A new name belongs
+// in tableRules, so that a connector which has sent such a column is refused until its file decides about it.
 var (
 	wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])`)
 	separators   = regexp.MustCompile(`[^\pL\pN]+`)
@@ -72,7 +73,8 @@ func whole(names string) *regexp.Regexp { return regexp.MustCompile(`^(` + names
 func ending(names string) *regexp.Regexp { return regexp.MustCompile(`(^|_)(` + names + `)s?$`) }
 
 func (r tableRule) matchesColumn(column string) bool {
-	return r.column.MatchString(column) && (r.except == nil || !r.except.MatchString(column))
+	isExcepted := r.except != nil && r.except.MatchString(column)
+	return !isExcepted && r.column.MatchString(column)
 }
 
 // Looks reports whether a column counts as a secret. category is that of its type; see CategorySQL.

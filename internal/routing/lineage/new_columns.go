@@ -60,7 +60,10 @@ func withHashes(known string, hashes []string) string {
 func (s *Secrets) MayWithhold(table uint32) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.hides(table) || len(s.known) > 0 && s.knownIn(table) == ""
+	if s.hides(table) {
+		return true
+	}
+	return len(s.known) > 0 && s.knownIn(table) == "" // it may be a new tenant's
 }
 
 // hides reports whether a table has an excluded, masked or withheld column, or replaces a table that has.
