@@ -41,7 +41,7 @@ type holds map[uint32]hold
 
 // wait reports a table's problem. It returns ErrHeld while the stream must wait for the table.
 func (h holds) wait(a SetAside, limit time.Duration, now time.Time) error {
-	if !a.passing || !a.intact || a.isUncompacted() {
+	if !a.passing || !a.intact {
 		return nil
 	}
 	w := hold{since: now, seen: now}

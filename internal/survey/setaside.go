@@ -217,7 +217,9 @@ func (r *SetAsideList) waitLocked(a SetAside) error {
 func (r *SetAsideList) AddFailed(a SetAside) (held error) {
 	r.update(func() {
 		_, blocked := r.blocked[a.oid]
-		held = r.waitLocked(a)
+		if blocked || !a.isUncompacted() { // see Surveyor.waitsForTopic
+			held = r.waitLocked(a)
+		}
 		if held == nil {
 			r.failLocked(a)
 		}

@@ -3,6 +3,7 @@ package survey
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
@@ -61,6 +62,7 @@ func (s *Surveyor) checkTopics(ctx context.Context, v *Result) (found []SetAside
 	taken := s.checkWriters(ctx, v, tables)
 	if !v.in.Streaming {
 		s.topics.known.Store(new(knownTopicsOf(v.in.Checkpoint, s.TableTopic)))
+		s.topics.written.Store(new(maps.Clone(v.in.Checkpoint.Partitions)))
 	}
 	unusable := s.checkInKafka(ctx, v, without(tables, taken))
 	return slices.Concat(found, taken, unusable), v.refuseUncompacted(unusable)
@@ -81,9 +83,8 @@ func (s *Surveyor) checkInKafka(ctx context.Context, v *Result, tables []replica
 	refusals := v.in.CheckTopics(ctx, names)
 	for i, t := range tables {
 		if a, ok := FromRefusal(t.OID, t.String(), refusals[names[i]]); ok {
-			a.passing = true
-			if !a.isUncompacted() {
-				a.topic = names[i]
+			if s.waitsForTopic(a, names[i]) {
+				a.passing, a.topic = true, names[i]
 			}
 			found = append(found, a)
 		}

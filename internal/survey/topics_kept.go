@@ -18,6 +18,7 @@ type tableTopics struct {
 	kept       atomic.Pointer[map[string]string]        // by schema.table; nil before the first survey
 	contents   atomic.Pointer[map[string]kafka.Content] // by topic; see Surveyor.TopicContent
 	known      atomic.Pointer[knownTopics]              // see Surveyor.KnowsTopic
+	written    atomic.Pointer[map[string]int32]         // see Surveyor.waitsForTopic
 	unread     atomic.Pointer[map[string]bool]          // see Surveyor.findUnreadTopics
 }
 

@@ -67,8 +67,17 @@ func (s *Surveyor) KnowsTopic(topic, id string) bool {
 	return known == nil || known.has(topic, id)
 }
 
-// isUncompacted reports whether the table waits for kafka.ErrUncompacted to be fixed. The stream does not wait with it,
-// because the topic is empty, and needs a read of the table anyway.
+// waitsForTopic reports whether the stream waits for a refused topic. An uncompacted one is empty, and needs a read of
+// the table anyway. But if it replaces a topic that had records, no read would bring the deletes that were dropped.
+func (s *Surveyor) waitsForTopic(a SetAside, topic string) bool {
+	if !a.isUncompacted() {
+		return true
+	}
+	written := s.topics.written.Load()
+	return written != nil && (*written)[topic] > 0
+}
+
+// isUncompacted reports whether the table waits for kafka.ErrUncompacted to be fixed.
 func (a SetAside) isUncompacted() bool {
 	return a.refusal != nil && errors.Is(a.refusal, kafka.ErrUncompacted)
 }

@@ -1,11 +1,15 @@
 package e2e
 
 import (
+	"bytes"
 	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/dev/hosting"
 )
 
@@ -51,14 +55,10 @@ func TestATableThatIsNotReadDoesNotWaitForCompaction(t *testing.T) {
 //test:real-kafka
 func TestOnlyTheTableOfANewUncompactedTopicWaits(t *testing.T) {
 	t.Parallel()
-	b := newMembersFixture(t, `CREATE TABLE other (id int PRIMARY KEY); CREATE TABLE was_empty (id int PRIMARY KEY);
-		CREATE TABLE replaced (id int PRIMARY KEY); INSERT INTO replaced VALUES (1)`)
+	b := newMembersFixture(t, `CREATE TABLE other (id int PRIMARY KEY); CREATE TABLE was_empty (id int PRIMARY KEY)`)
 	b.set("topics.compact-after", "0s")
 	b.untilCaughtUp()
 	admin := kadm.NewClient(b.kafka.Client(t))
-	_, err := admin.DeleteTopic(t.Context(), b.topic("replaced"))
-	failOn(t, err)
-	b.kafka.CreateTopic(t, b.topic("replaced"), 1)
 	b.kafka.CreateTopic(t, b.topic("early"), 1)
 	b.set("topics.compact-after", "7d")
 	p := b.stream()
@@ -66,11 +66,11 @@ func TestOnlyTheTableOfANewUncompactedTopicWaits(t *testing.T) {
 	b.pg.Exec(`CREATE TABLE early (id int PRIMARY KEY); INSERT INTO early VALUES (1); CREATE TABLE late (id int PRIMARY KEY)`)
 	b.waitRead(p, "public.late") // it is captured, and has no topic yet
 	b.kafka.CreateTopic(t, b.topic("late"), 1)
-	b.pg.Exec(`INSERT INTO late VALUES (1), (2); INSERT INTO early VALUES (2); INSERT INTO replaced VALUES (2);
+	b.pg.Exec(`INSERT INTO late VALUES (1), (2); INSERT INTO early VALUES (2);
 		INSERT INTO was_empty VALUES (1); INSERT INTO other VALUES (1)`)
 	b.wantIDs("other", []int{1})
 	b.wantIDs("was_empty", []int{1})
-	waiting := []string{"early", "late", "replaced"}
+	waiting := []string{"early", "late"}
 	for _, table := range waiting {
 		b.waitAside(p, "public."+table, "cleanup.policy=delete")
 	}
@@ -89,4 +89,31 @@ func TestOnlyTheTableOfANewUncompactedTopicWaits(t *testing.T) {
 	}
 	b.waitNoAside(p)
 	b.stop(p)
+}
+
+// Consumers have the table's rows, and the read into the new topic would not tell them which are gone.
+func TestTheStreamWaitsForAnUncompactedTopicThatReplacesADeletedOne(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE TABLE replaced (id int PRIMARY KEY); INSERT INTO replaced VALUES (1), (2)`)
+	b.untilCaughtUp()
+	admin := kadm.NewClient(b.kafka.Client(t))
+	_, err := admin.DeleteTopic(t.Context(), b.topic("replaced"))
+	failOn(t, err)
+	b.kafka.CreateTopic(t, b.topic("replaced"), 1)
+	b.pg.Exec(`DELETE FROM replaced WHERE id = 1`)
+	p := b.start()
+	p.WaitLog(longTimeout, harness.Text("the stream waits for a table: public.replaced"))
+	if n := len(b.kafka.Committed(t, b.topic("replaced"))); n > 0 {
+		t.Errorf("the uncompacted topic has %d records", n)
+	}
+
+	failOn(t, hosting.RunKafkaScript(t.Context(), admin, compactCommand.FindString(p.Stderr())))
+	b.waitLiveIDs("public.replaced", 2)
+	b.stop(p)
+	deletesRow := func(r *kgo.Record) bool {
+		return string(r.Key) == `{"id":1}` && bytes.Contains(r.Value, []byte(`"op":"d"`))
+	}
+	if !slices.ContainsFunc(b.kafka.Committed(t, b.topic("replaced")), deletesRow) {
+		t.Error("the new topic lacks the delete from the time of the wait")
+	}
 }
