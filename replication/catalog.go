@@ -392,7 +392,9 @@ func TextResults(ctx context.Context, conn *pgx.Conn, queries ...string) ([][][]
 
 // ColumnFacts holds column properties that RELATION does not include.
 type ColumnFacts struct {
-	NotNull []string // declared NOT NULL
+	NotNull []string // no row has NULL there
+	// Required lists the columns in which a new row cannot have NULL. Older rows can, if NotNull lacks the column.
+	Required []string
 	// Filled lists the columns that get a value if an INSERT omits them: from a non-NULL default, or because they
 	// are generated.
 	Filled []string
@@ -401,11 +403,12 @@ type ColumnFacts struct {
 // ReadColumnFacts reads the ColumnFacts of a table.
 func ReadColumnFacts(ctx context.Context, conn *pgx.Conn, oid uint32) (f ColumnFacts, err error) {
 	err = conn.QueryRow(ctx, `
-SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE a.attnotnull), '{}'),
+SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+catalogsql.HasNoNull("a")+`), '{}'),
+       coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+catalogsql.RejectsNull("a")+`), '{}'),
        coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+defaultSQL+` !~ '^NULL(::|$)'), '{}')
   FROM pg_catalog.pg_attribute a
   LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
- WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped`, oid).Scan(&f.NotNull, &f.Filled)
+ WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped`, oid).Scan(&f.NotNull, &f.Required, &f.Filled)
 	if err != nil {
 		return f, fmt.Errorf("read the columns of table %d: %w", oid, err)
 	}

@@ -11,7 +11,7 @@ import (
 // ColumnDescription is what the catalog adds to a column of a Relation.
 type ColumnDescription struct {
 	Type     string // as in SQL; empty if the type was dropped
-	Nullable bool   // it exists, and is not NOT NULL
+	Nullable bool   // it exists, and a row may have NULL there
 	Newer    bool   // it was altered or dropped after the change, so it may have been nullable then
 	// Added, if not nil, is its text in the rows that predate it. DescribeColumns leaves that to its caller.
 	Added *string `db:"-"`
@@ -32,7 +32,7 @@ func DescribeColumns(ctx context.Context, conn *Conn, c *Change) ([]ColumnDescri
 		xid = new(uint32(c.Txn.XID))
 	}
 	rows := catalogsql.Query(ctx, conn, `
-SELECT coalesce(nullif(pg_catalog.format_type(c.type, c.mod), '???'), ''), a.attnotnull IS FALSE,
+SELECT coalesce(nullif(pg_catalog.format_type(c.type, c.mod), '???'), ''), `+catalogsql.HasNoNull("a")+` IS FALSE,
        a.attnum IS NULL OR (pg_catalog.age(a.xmin) BETWEEN 0 AND pg_catalog.age($5::xid) - 1) IS TRUE
   FROM unnest($2::text[], $3::oid[], $4::int4[]) WITH ORDINALITY c (name, type, mod, n)
   LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = $1::oid AND a.attname = c.name

@@ -132,7 +132,8 @@ WITH leaf AS (
     JOIN pg_catalog.pg_namespace n ON n.oid = l.relnamespace
 ), index AS (
   SELECT i.indrelid, i.indexrelid, c.relname, i.indisprimary, i.indisreplident,
-         array_agg(a.attname::text ORDER BY a.attnum) AS columns
+         array_agg(a.attname::text ORDER BY a.attnum) AS columns,
+         bool_and(` + catalogsql.HasNoNull("a") + `) AS has_no_null
     FROM leaf
     JOIN pg_catalog.pg_index i ON i.indrelid = leaf.oid
     JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
@@ -140,14 +141,13 @@ WITH leaf AS (
      AND array_position(i.indkey, a.attnum) < i.indnkeyatts
    WHERE ` + catalogsql.UniqueIndex + ` AND i.indexprs IS NULL
    GROUP BY 1, 2, 3, 4, 5
-  HAVING bool_and(a.attnotnull)
 )
 SELECT leaf.root, leaf.schema, leaf.name, leaf.relreplident::text,
        coalesce((SELECT i.columns FROM index i WHERE i.indrelid = leaf.oid
                    AND ` + catalogsql.IdentityIndex("leaf") + `), '{}'),
        coalesce((SELECT jsonb_agg(jsonb_build_object('name', i.relname, 'primary', i.indisprimary, 'columns', i.columns)
                                   ORDER BY i.indisprimary DESC, i.relname)
-                   FROM index i WHERE i.indrelid = leaf.oid), '[]')
+                   FROM index i WHERE i.indrelid = leaf.oid AND i.has_no_null), '[]')
   FROM leaf ORDER BY leaf.root, leaf.schema, leaf.name`
 
 // LeafIdentities reads the replica identities of the partitions of these tables.

@@ -28,7 +28,7 @@ SELECT ` + keyNamesSQL + `
          WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid AND i.indexprs IS NULL
          ORDER BY i.indisprimary DESC, i.indisclustered DESC, x.relname LIMIT 1) i
  WHERE NOT ` + catalogsql.KeyIndex("c") + ` AND i.indpred IS NULL AND (i.indimmediate OR c.relreplident = 'd')
-   AND NOT EXISTS (SELECT` + keyAttributesSQL + ` AND NOT a.attnotnull)
+   AND NOT EXISTS (SELECT` + keyAttributesSQL + ` AND NOT ` + catalogsql.HasNoNull("a") + `)
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits h JOIN pg_catalog.pg_class p ON p.oid = h.inhrelid
                     WHERE h.inhparent = c.oid AND p.relispartition
                       AND (p.relreplident <> c.relreplident OR p.relkind = 'p'))`
@@ -52,7 +52,7 @@ func KeyDefinitions(ctx context.Context, conn *Conn, tables []uint32) (keys map[
 SELECT json_object_agg(c.oid, json_build_object('implied', (`+impliedKeySQL+`),
   'key', (SELECT `+keyNamesSQL+` FROM pg_catalog.pg_index i
            WHERE i.indrelid = c.oid AND `+catalogsql.KeyIndex("c")+` LIMIT 1),
-  'columns', (SELECT json_agg(json_build_object('name', a.attname, 'nullable', NOT a.attnotnull,
+  'columns', (SELECT json_agg(json_build_object('name', a.attname, 'nullable', NOT `+catalogsql.HasNoNull("a")+`,
                        'type', a.atttypid::int8,
                        'default', regexp_replace(pg_catalog.pg_get_expr(d.adbin, 0), '^nextval[(].*', 'nextval()')))
                 FROM pg_catalog.pg_attribute a

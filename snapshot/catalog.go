@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
@@ -97,7 +98,7 @@ type index struct {
 	Replica   bool     `json:"replica"` // REPLICA IDENTITY USING INDEX names it
 	Immediate bool     `json:"immediate"`
 	Columns   []string `json:"columns"` // in the index's order
-	NotNull   bool     `json:"notnull"` // all of them
+	NotNull   bool     `json:"notnull"` // no row has NULL in any of them
 	// Ordered means that the index uses the default order of its column types, all ascending or all descending.
 	Ordered bool `json:"ordered"`
 }
@@ -134,7 +135,8 @@ func (r *row) published() (Published, error) {
 		}
 	}
 	if x := p.identityIndex(); x != nil {
-		p.Key, p.ordered = x.Columns, x.Ordered
+		// REPLICA IDENTITY USING INDEX accepts a NOT NULL that is not validated, and a range of keys passes over NULL.
+		p.Key, p.ordered = x.Columns, x.Ordered && x.NotNull
 	}
 	return p, nil
 }
@@ -267,15 +269,15 @@ WITH rel AS MATERIALIZED (
 }
 
 // indexesSQL selects the fields of index for the table r.
-const indexesSQL = `
+var indexesSQL = `
   SELECT i.indexrelid::int8 AS oid, i.indisprimary AS primary, i.indisreplident AS replica,
-         i.indimmediate AS immediate, array_agg(a.attname ORDER BY k.n) AS columns, bool_and(a.attnotnull) AS notnull,
+         i.indimmediate AS immediate, array_agg(a.attname ORDER BY k.n) AS columns, bool_and(a.notnull) AS notnull,
          bool_and(k.class IN (SELECT oid FROM pg_catalog.pg_opclass WHERE opcdefault AND opcmethod = 403))
            AND min(k.option & 1) = max(k.option & 1) AS ordered
     FROM pg_catalog.pg_index i
    CROSS JOIN LATERAL unnest(i.indkey::int2[], i.indclass::oid[], i.indoption::int2[])
      WITH ORDINALITY AS k(attnum, class, option, n)
-   CROSS JOIN LATERAL (SELECT attname, attnotnull FROM pg_catalog.pg_attribute
+   CROSS JOIN LATERAL (SELECT attname, ` + catalogsql.HasNoNull("a") + ` AS notnull FROM pg_catalog.pg_attribute a
                         WHERE attrelid = i.indrelid AND attnum = k.attnum OFFSET 0) a
    WHERE i.indrelid = r.oid AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL
      AND k.n <= i.indnkeyatts

@@ -32,7 +32,7 @@ type markConstraint struct {
 	Triggered bool
 }
 
-const markConstraintsSQL = `
+var markConstraintsSQL = `
 SELECT c.conname::text, pg_catalog.pg_get_expr(c.conbin, c.conrelid), pg_catalog.format_type(m.atttypid, m.atttypmod),
        o.*, EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = $1 AND tgtype & 19 = 19) -- ROW, BEFORE, UPDATE
   FROM pg_catalog.pg_constraint c
@@ -41,7 +41,7 @@ SELECT c.conname::text, pg_catalog.pg_get_expr(c.conbin, c.conrelid), pg_catalog
     SELECT array_agg(quote_ident(a.attname)),
            array_agg(format('(%s)::%s AS %I', coalesce(pg_catalog.pg_get_expr(d.adbin, d.adrelid), 'NULL'),
                             pg_catalog.format_type(a.atttypid, a.atttypmod), a.attname)),
-           bool_or(a.attnotnull AND NOT a.atthasdef) IS TRUE
+           bool_or(` + catalogsql.RejectsNull("a") + ` AND NOT a.atthasdef) IS TRUE
       FROM pg_catalog.pg_attribute a
       LEFT JOIN pg_catalog.pg_attrdef d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum)
      WHERE a.attrelid = c.conrelid AND a.attnum = ANY (c.conkey) AND a.attnum <> m.attnum) o

@@ -93,6 +93,7 @@ func (m mapped) backlog(r *router.Router, facts replication.ColumnFacts) (outbox
 		rel.Columns[i].Name, current[usual[c.Name]] = usual[c.Name], c.Name
 	}
 	facts.NotNull, facts.Filled = renamed(facts.NotNull, usual), renamed(facts.Filled, usual)
+	facts.Required = renamed(facts.Required, usual)
 	b, err := r.Backlog(&rel, "", facts)
 	b.Pending = strings.Replace(b.Pending, `"`+b.Mark+`"`, pgx.Identifier{current[b.Mark]}.Sanitize(), 1)
 	b.Mark, b.Primary, b.Order = current[b.Mark], renamed(b.Primary, current), renamed(b.Order, current)

@@ -138,7 +138,7 @@ SELECT array_agg(a.attname::text ORDER BY k.ord)
  WHERE i.indrelid = $1 AND `+catalogsql.UniqueIndex+` AND i.indexprs IS NULL
    AND k.ord <= i.indnkeyatts AND a.attrelid = i.indrelid AND a.attnum = k.attnum
  GROUP BY i.indexrelid, i.indisprimary
-HAVING bool_and(a.attnotnull)
+HAVING bool_and(`+catalogsql.HasNoNull("a")+`)
  ORDER BY i.indisprimary DESC, count(*), i.indexrelid
  LIMIT 1`, t.OID).Scan(&t.Key)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {

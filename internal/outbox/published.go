@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
@@ -30,9 +31,10 @@ type markColumn struct {
 	domain   bool
 	text     bool
 	labels   []string // of an enum
-	notNull  bool
-	initial  string // the expression of its default; empty for none and for NULL
-	readable bool   // the role may select it
+	required bool     // a new row cannot have NULL
+	notNull  bool     // no row has NULL
+	initial  string   // the expression of its default; empty for none and for NULL
+	readable bool     // the role may select it
 
 	domainDefault bool // its type has a default
 }
@@ -51,7 +53,7 @@ WITH RECURSIVE a AS (
 )
 SELECT pg_catalog.format_type(a.atttypid, a.atttypmod), t.oid, t.oid <> a.atttypid, t.typcategory = 'S',
        ARRAY(SELECT enumlabel::text FROM pg_catalog.pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder),
-       a.attnotnull,
+       `+catalogsql.RejectsNull("a")+`, `+catalogsql.HasNoNull("a")+`,
        CASE WHEN a.attgenerated <> '' THEN 'a generated value'
          ELSE coalesce(regexp_replace(pg_catalog.pg_get_expr(d.adbin, 0), '^NULL(::.*)?$', ''), '') END,
        has_column_privilege(a.attrelid, a.attnum, 'SELECT') AND has_schema_privilege(r.relnamespace, 'USAGE'),
@@ -59,7 +61,8 @@ SELECT pg_catalog.format_type(a.atttypid, a.atttypmod), t.oid, t.oid <> a.atttyp
   FROM a JOIN pg_catalog.pg_class r ON r.oid = a.attrelid
   LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum,
        chain JOIN pg_catalog.pg_type t ON t.oid = chain.oid AND t.typtype <> 'd'`, oid, name).
-		Scan(&c.typeName, &c.base, &c.domain, &c.text, &c.labels, &c.notNull, &c.initial, &c.readable, &c.domainDefault)
+		Scan(&c.typeName, &c.base, &c.domain, &c.text, &c.labels, &c.required, &c.notNull, &c.initial, &c.readable,
+			&c.domainDefault)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return c, false, nil
 	}
@@ -142,7 +145,7 @@ func (t *Table) setMark(c *markColumn, value string, also []string) error {
 		if value != "" {
 			return fmt.Errorf("column %q is a timestamp, which takes no value", c.name)
 		}
-		if c.notNull || c.initial != "" {
+		if c.required || c.initial != "" {
 			return fmt.Errorf("column %q is NOT NULL or has a default, so a new row would count as published", c.name)
 		}
 		t.Pending, t.Published = column+" IS NULL", markTime

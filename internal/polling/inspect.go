@@ -215,7 +215,7 @@ func checkMark(o Outbox, mark outbox.Table, facts replication.ColumnFacts) error
 	if mark.Mark != "" || o.Delete {
 		return nil
 	}
-	if slices.Contains(slices.Concat(facts.NotNull, facts.Filled), "published_at") {
+	if slices.Contains(slices.Concat(facts.Required, facts.Filled), "published_at") {
 		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("column published_at of outbox table %s is NOT NULL, or has a default, "+
 				"so every row counts as published", o.name()),

@@ -101,7 +101,7 @@ SELECT i.indrelid, i.indisprimary, k.columns,
  CROSS JOIN LATERAL (
        SELECT array_agg(a.attname::text) AS columns FROM pg_catalog.pg_attribute a
         WHERE a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
-          AND a.attnotnull AND a.attgenerated = '') k
+          AND `+catalogsql.HasNoNull("a")+` AND a.attgenerated = '') k
  WHERE i.indrelid = ANY ($1) AND `+catalogsql.UniqueIndex+` AND NOT i.indisexclusion AND i.indexprs IS NULL
    AND cardinality(k.columns) = i.indnkeyatts
  ORDER BY i.indisreplident DESC, i.indisprimary DESC, i.indnkeyatts, i.indexrelid`, tables)

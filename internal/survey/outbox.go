@@ -297,9 +297,9 @@ func mayChange(c replication.Column, facts replication.ColumnFacts) bool {
 	case boolean:
 		return true
 	case date, timestamp, timestamptz:
-		return !filled && !slices.Contains(facts.NotNull, c.Name)
+		return !filled && !slices.Contains(facts.Required, c.Name)
 	}
-	return filled || !slices.Contains(facts.NotNull, c.Name)
+	return filled || !slices.Contains(facts.Required, c.Name)
 }
 
 // movesRecognised reports whether the stream has the deletes of an outbox table with their event IDs; see router.Moved.

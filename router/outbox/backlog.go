@@ -58,7 +58,7 @@ func NewBacklog(
 	}
 	b.order(types, seq, notNull)
 	switch status := types["status"]; {
-	case isTimestamp(types[publishedAt]) && !slices.Contains(facts.NotNull, publishedAt) &&
+	case isTimestamp(types[publishedAt]) && !slices.Contains(facts.Required, publishedAt) &&
 		!slices.Contains(facts.Filled, publishedAt):
 		b.Mark, b.Pending, b.Published = publishedAt, `"published_at" IS NULL`, "pg_catalog.now()"
 	case isInteger(status):

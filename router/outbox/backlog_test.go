@@ -106,7 +106,7 @@ func TestBacklogOfAnOutbox(t *testing.T) {
 			for _, name := range tt.want.Primary {
 				rel.PrimaryKey = append(rel.PrimaryKey, slices.IndexFunc(rel.Columns, func(c replication.Column) bool { return c.Name == name }))
 			}
-			got, err := NewBacklog(rel, tt.seq, replication.ColumnFacts{NotNull: notNull, Filled: filled}, typeOf)
+			got, err := NewBacklog(rel, tt.seq, replication.ColumnFacts{NotNull: notNull, Required: notNull, Filled: filled}, typeOf)
 			if err != nil {
 				t.Fatal(err)
 			}

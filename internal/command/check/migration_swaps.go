@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/routing"
@@ -14,8 +15,8 @@ import (
 
 // abandonedSQL reports whether an insert that sets only the column $3 leaves the column $2 without the event's value:
 // NULL, or for the payload ($4) a default. A trigger that names $2 may copy the value.
-const abandonedSQL = `
-SELECT CASE WHEN used.atthasdef OR used.attidentity <> '' THEN $4 ELSE NOT used.attnotnull END
+var abandonedSQL = `
+SELECT CASE WHEN used.atthasdef OR used.attidentity <> '' THEN $4 ELSE NOT ` + catalogsql.RejectsNull("used") + ` END
        AND used.attgenerated = '' AND other.attgenerated = ''
        AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger t JOIN pg_catalog.pg_proc p ON p.oid = t.tgfoid
                         WHERE t.tgrelid = $1 AND t.tgenabled <> 'D' AND t.tgtype & 7 = 7 -- BEFORE INSERT FOR EACH ROW

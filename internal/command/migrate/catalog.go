@@ -150,7 +150,8 @@ SELECT json_agg(json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name
          WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid AND i.indexprs IS NULL
          ORDER BY i.indisprimary DESC, i.indisclustered DESC, x.relname LIMIT 1),
   'columns',
-       (SELECT json_agg(json_build_object('name', a.attname, 'text', t.typcategory = 'S', 'notnull', a.attnotnull,
+       (SELECT json_agg(json_build_object('name', a.attname, 'text', t.typcategory = 'S',
+                 'notnull', ` + catalogsql.HasNoNull("a") + `,
                  'default', a.atthasdef AND a.attgenerated = '',
                  'type', CASE WHEN t.typcategory = 'E' THEN 'enum' WHEN e.typcategory = 'E' THEN '_enum'
                               WHEN t.typtype = 'd' THEN e.typname ELSE t.typname END,

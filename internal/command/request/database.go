@@ -200,12 +200,11 @@ func (o *target) keyed(ctx context.Context, conn *pgx.Conn, t *replication.Table
 SELECT EXISTS (
   SELECT FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class c ON c.oid = i.indrelid
    WHERE i.indrelid = $1 AND i.indisunique AND i.indisvalid AND i.indpred IS NULL
-     AND (`+catalogsql.KeyIndex("c")+`
-       OR i.indnkeyatts = pg_catalog.cardinality($2::text[])
-          AND NOT EXISTS (SELECT FROM pg_catalog.generate_series(0, i.indnkeyatts - 1) k
-                           WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a
-                                  WHERE a.attrelid = i.indrelid AND a.attnum = i.indkey[k] AND a.attnotnull
-                                    AND a.attname = ANY ($2)))))`,
+     AND (`+catalogsql.KeyIndex("c")+` OR i.indnkeyatts = pg_catalog.cardinality($2::text[]))
+     AND NOT EXISTS (SELECT FROM pg_catalog.generate_series(0, i.indnkeyatts - 1) k
+                      WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a
+                             WHERE a.attrelid = i.indrelid AND a.attnum = i.indkey[k] AND `+catalogsql.HasNoNull("a")+`
+                               AND (`+catalogsql.KeyIndex("c")+` OR a.attname = ANY ($2)))))`,
 		t.OID, columns).Scan(&ok)
 	if err != nil {
 		return false, fmt.Errorf("look up the key of %s: %w", t, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/outboxname"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
@@ -80,7 +81,7 @@ var sqlString = regexp.MustCompile(`'([^']*)'`)
 // readConstraints adds NOT NULL, defaults and the texts of CHECK constraints.
 func (t *Table) readConstraints(ctx context.Context, conn *replication.Conn) error {
 	rows, err := conn.Query(ctx, `
-SELECT a.attname::text, a.attnotnull, coalesce(pg_get_expr(d.adbin, d.adrelid), ''),
+SELECT a.attname::text, `+catalogsql.RejectsNull("a")+`, coalesce(pg_get_expr(d.adbin, d.adrelid), ''),
        coalesce((SELECT string_agg(pg_get_constraintdef(c.oid), ' ') FROM pg_catalog.pg_constraint c
                   WHERE c.conrelid = a.attrelid AND c.contype = 'c' AND c.conkey = ARRAY[a.attnum]), '')
   FROM pg_catalog.pg_attribute a

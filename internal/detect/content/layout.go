@@ -63,7 +63,7 @@ SELECT r.oid, r.relname::text, p.files, a.names, a.types, a.categories, a.filled
               array_agg(coalesce((SELECT ` + secretname.CategorySQL + `
                                     FROM pg_catalog.pg_type t WHERE t.oid = a.atttypid), '')
                         ORDER BY a.attnum) AS categories,
-              array_agg(a.attnotnull OR a.atthasdef ORDER BY a.attnum) AS filled,
+              array_agg(` + catalogsql.RejectsNull("a") + ` OR a.atthasdef ORDER BY a.attnum) AS filled,
               array_agg(CASE WHEN a.atthasmissing OR r.relkind = 'p' THEN (
                 SELECT (m.attmissingval::text::text[])[1] FROM pg_catalog.pg_attribute m
                  WHERE m.attrelid = ANY (p.parts) AND m.attname = a.attname AND m.atthasmissing AND NOT m.attisdropped

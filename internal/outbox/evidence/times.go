@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
@@ -38,14 +39,15 @@ type FilledTimes struct {
 	mayHaveLostDefault bool
 }
 
-// timeColumnSQL describes the column $2 of the table $1 and its partitions. %s tests whether a.xmin precedes the gap.
-// The row of a system column keeps the xmin of CREATE TABLE, which a dump gives to all columns.
+// timeColumnSQL describes the column $2 of the table $1 and its partitions. %s tests whether its NOT NULL precedes
+// the gap. The row of a system column keeps the xmin of CREATE TABLE, which a dump gives to all columns.
 var timeColumnSQL = `
 SELECT pg_catalog.array_agg((a.attmissingval::text::timestamptz[])[1])
          FILTER (WHERE a.atthasmissing AND a.attmissingval::text !~ 'infinity'),
-       pg_catalog.bool_or(c.oid = $1 AND a.attnotnull AND %s) IS TRUE,
+       pg_catalog.bool_or(c.oid = $1 AND ` + catalogsql.HasNoNull("a") + ` AND %s) IS TRUE,
        pg_catalog.bool_or(c.relkind = 'r' AND (c.relfilenode <> c.oid OR a.xmin = s.xmin)) IS TRUE,
-       pg_catalog.bool_or(c.relfilenode = c.oid AND a.xmin <> s.xmin AND NOT a.attnotnull AND NOT a.atthasmissing) IS TRUE
+       pg_catalog.bool_or(c.relfilenode = c.oid AND a.xmin <> s.xmin AND NOT a.atthasmissing
+                          AND NOT ` + catalogsql.HasNoNull("a") + `) IS TRUE
   FROM pg_catalog.pg_attribute a, pg_catalog.pg_attribute s, ` + treeSQL("$1::oid") + `
    AND a.attrelid = c.oid AND a.attname = $2 AND s.attrelid = c.oid AND s.attname = 'ctid'`
 
@@ -55,7 +57,9 @@ func (f *FilledTimes) Read(
 ) error {
 	precedesGap := "false"
 	if horizon != 0 {
-		precedesGap = "NOT " + outbox.SinceSQL("a.xmin", horizon)
+		// VALIDATE CONSTRAINT writes only the row of the constraint.
+		precedesGap = "NOT " + outbox.SinceSQL("a.xmin", horizon) +
+			" AND NOT EXISTS (" + catalogsql.NotNullConstraint("a") + " AND " + outbox.SinceSQL("nn.xmin", horizon) + ")"
 	}
 	var defaults []time.Time
 	var mayHaveBegunEmpty bool
