@@ -104,6 +104,7 @@ func progressGen(t *rapid.T, old TableProgress) TableProgress {
 		State:    rapid.SampledFrom([]TableState{TableWaiting, TablePending, TableReading, TableDone}).Draw(t, "state"),
 		Key:      maybe("key"),
 		KeyOrder: text.Draw(t, "key order"),
+		Ranks:    rapid.SampledFrom([][]byte{nil, {0, 1, 2, 255}}).Draw(t, "ranks"),
 		Whole:    rapid.Bool().Draw(t, "whole"),
 		Rows:     rapid.Int64Range(0, 9).Draw(t, "rows"),
 	}

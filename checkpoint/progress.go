@@ -33,6 +33,8 @@ type TableProgress struct {
 	// Newest, if not empty, is the greatest value of Key's second column in an outbox's backlog. The first column is
 	// then a sequence number, which does not sort new rows after the end of Ranges.
 	Newest string
+	// Ranks, if not nil, has a hash of four bytes for each key of an outbox's backlog. The rows are read in that order.
+	Ranks []byte
 	// Pages holds what is left of a read in physical order. Ranges then has one range of all keys, so a release that
 	// does not know Pages reads the table from the beginning.
 	Pages []PageRange

@@ -24,6 +24,9 @@ func appendTable(dst []byte, p *TableDelta) []byte {
 	dst = optional(dst, "key_order", p.KeyOrder, appendText)
 	dst = optionalList(dst, "ranges", p.Ranges, appendRange)
 	dst = optional(dst, "newest", p.Newest, appendText)
+	if p.Ranks != nil {
+		dst = field(dst, "ranks", p.Ranks, appendJSON)
+	}
 	dst = optionalList(dst, "pages", p.Pages, appendJSON)
 	dst = optionalList(dst, "again", p.Again, appendKey)
 	dst = optionalList(dst, "again_read", p.AgainRead, appendKey)
@@ -112,6 +115,7 @@ type tableRecord struct {
 	KeyOrder  jsonText       `json:"key_order"`
 	Ranges    []rangeRecord  `json:"ranges"`
 	Newest    jsonText       `json:"newest"`
+	Ranks     []byte         `json:"ranks"`
 	Pages     []PageRange    `json:"pages"`
 	Again     []jsonKey      `json:"again"`
 	AgainRead []jsonKey      `json:"again_read"`
@@ -148,7 +152,10 @@ func (r *tableRecord) table() (*TableDelta, error) {
 		Table: string(*r.Table), State: r.State, Key: r.Key.key(), Paused: r.Paused, Cancelled: r.Cancelled,
 		Whole: r.Whole, Beside: r.Beside, Streamed: r.Streamed, Rows: *r.Rows, Began: timeOf(r.BeganUS),
 		FirstInsert: LSN(r.First), Unpublished: LSN(r.Before), Pages: r.Pages, KeyOrder: string(r.KeyOrder),
-		Newest: string(r.Newest),
+		Newest: string(r.Newest), Ranks: r.Ranks,
+	}
+	if len(r.Ranks)%4 != 0 {
+		return nil, fmt.Errorf(`"ranks" has %d bytes, which is no multiple of 4`, len(r.Ranks))
 	}
 	for _, x := range r.Ranges {
 		d.Ranges = append(d.Ranges, Range{After: x.After.key(), To: x.To.key()})

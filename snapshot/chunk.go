@@ -32,6 +32,9 @@ type Table struct {
 	HiddenKey bool
 	// Outbox means that the rows are events, which must not be emitted twice.
 	Outbox bool
+	// ByXmin means that Key has no useful order, so the rows of an outbox go by their transaction ids; see ranks.go.
+	// AsListed means that an OrderKeys returns its rows in the order of its keys.
+	ByXmin, AsListed bool
 	// Where is a SQL condition that selects an outbox table's pending rows, or repeats source.rows. A request's
 	// condition is in Order.Where.
 	Where string
@@ -115,6 +118,7 @@ type Order struct {
 	// asksCeiling asks an OrderPlan for TableProgress.Newest. ceiling is that value, for an OrderRange.
 	asksCeiling bool
 	ceiling     string
+	ranks       ranks // for an OrderRange
 	// See xmin.go.
 	asksXmin     bool
 	databaseXmin checkpoint.XID
@@ -153,6 +157,7 @@ type Chunk struct {
 	// End is the greatest key, if requested; nil if the table is empty.
 	End     []string
 	ceiling string // see Order.asksCeiling
+	ranks   ranks  // for OrderPlan, with Table.ByXmin
 	// Pages is not nil if an OrderPlan chooses physical order, or if Order.Pages names another file than its leaf
 	// has. It then is all of the first leaf from that one on that has pages, or zero if there is none. File is 0 if that
 	// leaf cannot be read in physical order. The chunk has no rows.

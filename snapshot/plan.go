@@ -24,6 +24,9 @@ func (w *reader) plan(o *Order, d *description) error {
 	if err := w.readEnd(c, d); err != nil {
 		return err
 	}
+	if err := w.readRanks(c, d); err != nil {
+		return err
+	}
 	if err := w.commit(); err != nil {
 		return err
 	}

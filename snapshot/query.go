@@ -172,15 +172,18 @@ func (d *description) rangeSQL(o *Order, limit int) string {
 	if o.pinned != nil {
 		return d.pinnedSQL(o, limit)
 	}
-	tail := orderBy(d.keys)
+	limitSQL := ""
 	if limit > 0 {
-		tail += " LIMIT " + strconv.Itoa(limit)
+		limitSQL = " LIMIT " + strconv.Itoa(limit)
+	}
+	if o.ranks != nil {
+		return d.rankedSQL(o, limitSQL)
 	}
 	condition := d.inRange(o.After, o.To)
 	if o.ceiling != "" && o.To != nil && len(d.keys) > 1 {
 		condition += " AND " + upTo(d.keys[1:2], []string{o.ceiling})
 	}
-	return d.selectSQL(o, condition, tail)
+	return d.selectSQL(o, condition, orderBy(d.keys)+limitSQL)
 }
 
 // endSQL selects the greatest key. It ignores the table's conditions, because a row may meet them by the time it is

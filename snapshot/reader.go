@@ -378,7 +378,7 @@ func (w *reader) rows(o *Order, d *description) error {
 	case !matchesKey(columns, o.Key), !sortsAlike(o.keyOrder, c.keyOrder):
 	case o.Kind == OrderKeys:
 		limit = len(o.Keys)
-		sql = d.selectSQL(o, oneOf(columns, o.Keys), "")
+		sql = d.keysSQL(o)
 	case o.pins:
 		return w.pin(c, d)
 	case o.pinned != nil && !o.pinned.file.fits(d.shape):

@@ -25,6 +25,7 @@ type table struct {
 	key      []string // key columns of the ranges and chunks; nil before the plan
 	keyOrder string   // see sortsAlike
 	ceiling  string   // TableProgress.Newest
+	ranks    ranks    // sort before key
 	ranges   []*span
 	again    rereading
 	rows     int64
@@ -123,7 +124,7 @@ func (s *span) advance() {
 func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 	t := &table{
 		m: m, def: def, state: p.State, whole: def.Whole, key: p.Key, keyOrder: p.KeyOrder,
-		rows: p.Rows, began: p.Began, request: p.Request, beside: p.Beside, ceiling: p.Newest,
+		rows: p.Rows, began: p.Began, request: p.Request, beside: p.Beside, ceiling: p.Newest, ranks: p.Ranks,
 		early:     earlyInserts{unpublished: p.Unpublished, first: p.FirstInsert, passed: noInsert},
 		history:   history{passed: map[checkpoint.XID]*passed{}},
 		suspended: p.Paused && p.State != checkpoint.TableDone && !def.Outbox, cancelled: p.Cancelled,
@@ -206,6 +207,9 @@ func (t *table) progress() checkpoint.TableProgress {
 			p.Pages = append(p.Pages, *s.pages)
 		}
 	}
+	if p.Ranges != nil {
+		p.Ranks = t.ranks
+	}
 	if p.Pages != nil {
 		p.Ranges = []checkpoint.Range{{}}
 	}
@@ -230,7 +234,7 @@ func (t *table) stored() checkpoint.TableProgress {
 		if onlyCompletes := t.resumed && len(p.Ranges) == 0 && p.Request == nil; !onlyCompletes {
 			p.Key, p.Rows = nil, 0 // see policy.LostKeys
 		}
-		p.State, p.Ranges, p.Pages, p.Newest = checkpoint.TablePending, nil, nil, ""
+		p.State, p.Ranges, p.Pages, p.Newest, p.Ranks = checkpoint.TablePending, nil, nil, "", nil
 	}
 	return p
 }

@@ -50,7 +50,7 @@ func (t *table) order(now time.Time) *Order {
 		}
 		s.ordered, s.begun = true, true
 		o := &Order{Kind: OrderRange, Key: t.key, After: s.readAfter, To: s.To, span: s, keyOrder: t.keyOrder}
-		o.ceiling = t.ceiling
+		o.ceiling, o.ranks = t.ceiling, t.ranks
 		if s.readAfter != nil {
 			t.fixRest(o, s)
 		}
@@ -111,7 +111,7 @@ func (t *table) planned(c *Chunk) {
 	if !slices.Equal(former, t.identity()) || slices.ContainsFunc(t.again.keys(), otherWidth) {
 		t.forgetKeys() // the key has changed, maybe since the checkpoint
 	}
-	t.ranges, t.ceiling = nil, c.ceiling
+	t.ranges, t.ceiling, t.ranks = nil, c.ceiling, c.ranks
 	var after []string
 	for _, k := range c.Splits {
 		t.ranges = append(t.ranges, &span{Range: checkpoint.Range{After: after, To: k}, readAfter: after})

@@ -47,7 +47,7 @@ type keyReader struct{ merger *snapshot.Merger }
 func (g keyReader) ReadKeys(t snapshot.Table, columns []string, keys [][]string) {
 	t.Key, t.Identity, t.Whole = columns, nil, false
 	if t.Outbox {
-		t.Outbox, t.Where = false, ""
+		t.Outbox, t.Where, t.ByXmin, t.AsListed = false, "", false, true
 	}
 	g.merger.ReadKeys(t, keys)
 }

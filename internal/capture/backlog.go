@@ -81,6 +81,7 @@ func (p *Planner) withBacklog(ctx context.Context, t snapshot.Table, b outbox.Ta
 		t.Configured = b.Order.Primary
 	}
 	t.Key, t.Identity, t.Whole, t.Where = b.Order.Columns, b.Order.Primary, false, b.Pending
+	t.ByXmin = b.Order.ByXmin()
 	if t.Key == nil {
 		return t, nil
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/outbox"
 )
@@ -95,6 +96,20 @@ func isTime(rel *replication.Relation, name string) bool {
 		return c.Name == name && slices.Contains(types, c.TypeOID)
 	})
 }
+
+// ByXmin reports whether no column has an order. Transaction ids then precede Columns.
+func (o Order) ByXmin() bool { return o.Lead == "" && !o.PerAggregate }
+
+// SQL returns the list for ORDER BY. A read cannot continue after a row if that has transaction ids.
+func (o Order) SQL() string {
+	if o.ByXmin() || o.Columns == nil {
+		return catalogsql.WriteOrder
+	}
+	return ColumnsSQL(o.Columns)
+}
+
+// ColumnsSQL returns a list of quoted names.
+func ColumnsSQL(names []string) string { return columnList(names, "") }
 
 // Allows reports whether a backlog can still be read by the columns with which its read began.
 func (o Order) Allows(begun []string) bool {

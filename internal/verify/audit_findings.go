@@ -170,6 +170,9 @@ func (c *tablePass) confirm(ctx context.Context, total *TableReport) error {
 	if c.audit.task.Repair {
 		c.collectRepairs()
 	}
+	if c.audit.task.Repair && c.table.Outbox {
+		return c.sortRepairs(ctx)
+	}
 	return nil
 }
 

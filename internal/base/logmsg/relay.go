@@ -39,7 +39,7 @@ const (
 	OutboxRecovery        = "outbox table was not published for a while; sending its unmarked rows from that time"
 	OutboxReplaced        = "outbox table was replaced; rows that were copied before they were marked may be sent twice"
 	OutboxReattached      = "partition of an outbox table was detached and attached again"
-	BacklogByKey          = "existing outbox rows have no NOT NULL sequence or time column and are sent in key order" +
+	BacklogByKey          = "existing outbox rows have no NOT NULL sequence or time column and may be sent in any order" +
 		BacklogOrderHint
 	BacklogFirst     = "pausing the stream until the pending rows of the outbox are sent"
 	BacklogOvertaken = "events of a partly delivered transaction precede the pending rows of their outbox"

@@ -22,9 +22,13 @@ func (c *outboxes) checkOrder(t *outbox.Table) {
 	if ordered || t.Order.Primary == nil { // without a primary key, the start is refused
 		return
 	}
+	order := list(t.Order.Columns)
+	if t.Order.ByXmin() {
+		order = "their transaction ids at best"
+	}
 	f := c.addAbout("outbox-rows-unordered", t.String(), Warning,
 		"outbox %s has no usable row or sequence number, so its pending rows are "+
-			"sent in the order of %s, and events of one aggregate can swap", t, list(t.Order.Columns))
+			"sent in the order of %s, and events of one aggregate can swap", t, order)
 	f.Remedy = letFinish
 	var changes []string
 	for _, column := range t.Order.Nullable {

@@ -123,7 +123,7 @@ SELECT c.relkind = 'p', EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhpare
 		return fmt.Errorf("look up the indexes of %s: %w", &r.table, err)
 	}
 	order := r.table.Order
-	r.paged = order.Primary != nil && slices.Contains(leads, order.Columns[0])
+	r.paged = order.Primary != nil && !order.ByXmin() && slices.Contains(leads, order.Columns[0])
 	if r.from = r.table.SQL(); partitioned {
 		return nil
 	}
@@ -153,9 +153,7 @@ func (r *rowReader) pageSQL() string {
 	if r.after != nil {
 		sql += fmt.Sprintf(" AND (%s) > (%s)", orderList, strings.Join(r.after, ", "))
 	}
-	if order != nil {
-		sql += " ORDER BY " + orderList
-	}
+	sql += " ORDER BY " + r.table.Order.SQL()
 	if r.paged {
 		sql += fmt.Sprintf(" LIMIT %d", pageRows)
 	}

@@ -223,6 +223,23 @@ func TestAnUnorderedBacklogIsLogged(t *testing.T) {
 	}
 }
 
+// The update gives every row a new transaction id, whether it was sent or not.
+func TestABacklogWithOnlyAUUIDGoesByTransactionIDsAndResumes(t *testing.T) {
+	t.Parallel()
+	c := newBacklogScenario(t, "note text", nil)
+	for n := 1; n <= 20; n++ {
+		c.pg.Exec(fmt.Sprintf("INSERT INTO outbox (aggregate_id, payload) SELECT 'a' || a, '%d' FROM generate_series(1, 10) a", n))
+	}
+	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.FirstProduced, 4))
+	c.waitKilled()
+	if n := len(c.kafka.Committed(t, c.name+".events")); n == 0 || n == 200 {
+		t.Fatalf("%d events before the restart, want some", n)
+	}
+	c.pg.Exec("CLUSTER outbox USING outbox_pkey; UPDATE outbox SET note = 'changed'")
+	c.catchUp()
+	c.expectInOrder()
+}
+
 // A read keeps its original order if the table is altered. A different order would send delivered events again.
 func TestABacklogResumesInItsOriginalOrder(t *testing.T) {
 	t.Parallel()
