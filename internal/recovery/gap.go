@@ -153,6 +153,11 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 	}
 	var noFinder error
 	o.Finder, g.closeFinder, noFinder = comparison.OpenFinder(ctx)
+	if noFinder == nil && g.skipsWAL { // a replay in place may be sending the rows that look unsent
+		if err := s.awaitOtherSenders(ctx); err != nil {
+			return err
+		}
+	}
 	for _, name := range names {
 		found, err := &outboxGap{name: name}, noFinder
 		if err == nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
@@ -174,8 +173,7 @@ func (p *Plan) becomeOnlySender(ctx context.Context) error {
 	if p.o.DryRun {
 		return nil
 	}
-	onWait := func() { s.o.Logger.Info().Msg(logmsg.WaitingForOtherSender) }
-	if err := absent.Lock(ctx, s.Conn, s.o.Slot, onWait); err != nil {
+	if err := s.awaitOtherSenders(ctx); err != nil {
 		return err
 	}
 	if s.topics.running {

@@ -10,10 +10,12 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/verify"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -38,6 +40,7 @@ type session struct {
 	stream   *replication.Stream // holds the slot; may be nil
 	hold     *replication.Stream // see holdWAL; may be nil
 	producer *kafka.Producer
+	unlock   func() // see awaitOtherSenders; may be nil
 
 	facts       Facts
 	decision    Decision   // zero without a checkpoint
@@ -73,12 +76,22 @@ func (s *session) close(ctx context.Context) {
 	if s.producer != nil {
 		s.producer.Close()
 	}
+	if s.unlock != nil {
+		s.unlock()
+	}
 	if s.kafka != nil {
 		s.kafka.Close()
 	}
 	if s.Conn != nil {
 		_ = s.Conn.Close(ctx) // it has no open transaction
 	}
+}
+
+// awaitOtherSenders keeps other commands from sending late events until the session is closed.
+func (s *session) awaitOtherSenders(ctx context.Context) (err error) {
+	onWait := func() { s.o.Logger.Info().Msg(logmsg.WaitingForOtherSender) }
+	s.unlock, err = absent.Lock(ctx, s.o.ConnectPrimary, s.o.Slot, onWait)
+	return err
 }
 
 // verifyOwners refuses the checkpoint or the slot of somebody else. acceptSource is as for verifyCheckpoint.

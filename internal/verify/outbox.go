@@ -19,7 +19,6 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -29,7 +28,7 @@ import (
 // routes to.
 type events struct {
 	began   time.Time       // start of the table's snapshot; zero if there was none
-	dead    map[string]bool // ids of events that are dead letters
+	dead    map[string]bool // see undelivered.Letters.ByID
 	setting string
 	mark    int // the column that marks published rows; -1 for none
 	table   outbox.Table
@@ -51,7 +50,6 @@ const (
 
 // open initializes e from the table's columns.
 func (e *events) open(ctx context.Context, c *tablePass) (err error) {
-	e.dead = map[string]bool{}
 	if c.eventTopics == nil {
 		c.eventTopics = map[string]bool{}
 		if topic := c.form.Topic(); topic != "" {
@@ -170,7 +168,7 @@ func (e *events) readTopics(ctx context.Context, c *tablePass, out *fold.Spill) 
 		return err
 	}
 	e.moved.letters = letters
-	if err := e.readDeadLetters(ctx, c, letters); err != nil {
+	if e.dead, _, err = letters.ByID(ctx, c.table.String(), c.form.IDColumn()); err != nil {
 		return err
 	}
 	topics := slices.Sorted(maps.Keys(c.eventTopics))
@@ -203,44 +201,6 @@ func readEvents(ctx context.Context, c *tablePass, topic string, handle func(*kg
 		return err
 	}
 	return c.checkRetained(ctx, topic)
-}
-
-// readDeadLetters finds the table's rows in the dead-letter topic.
-func (e *events) readDeadLetters(ctx context.Context, c *tablePass, letters undelivered.Letters) error {
-	topic := c.o.Router.DeadLetterTopic
-	start, end, err := c.listOffsets(ctx, topic)
-	if checkpoint.IsRefusal(err) {
-		return nil // there are none
-	}
-	if err != nil {
-		return err
-	}
-	name, id, err := quoted(c.table.String(), c.form.IDColumn())
-	if err != nil {
-		return err
-	}
-	return c.Topics.Read(ctx, topic, start, end, withoutForeign(c.owner, func(r *kgo.Record) error {
-		if !letters.IsOwn(r) {
-			return nil
-		}
-		e.addDeadLetter(r.Value, name, id)
-		for _, h := range r.Headers { // present if the id is inside a column
-			if h.Key == "id" && bytes.Equal(fold.Member(r.Value, `"table"`), name) {
-				e.dead[string(h.Value)] = true
-			}
-		}
-		return nil
-	}))
-}
-
-// addDeadLetter records a dead letter if it belongs to the table. id is the name of the id column.
-func (e *events) addDeadLetter(value, table, id []byte) {
-	if !bytes.Equal(fold.Member(value, `"table"`), table) {
-		return
-	}
-	if text := fold.Member(fold.Member(value, `"row"`), string(id)); len(text) > 2 && text[0] == '"' {
-		e.dead[unquote(text)] = true
-	}
 }
 
 // eventRecords collects the records of one topic.
@@ -395,11 +355,12 @@ func (e *events) compare(c *comparison, w *worker, key []byte, changes []change,
 				c.accepted.covers(topic, x.order) && c.accepted.covers(topic, y.order))
 		}
 	}
+	_, hasLetter := e.dead[string(id)]
 	for _, r := range rows {
 		w.report.Compared++
 		wantKey, want := cutEvent(r.event())
 		switch {
-		case x == nil && e.dead[string(id)]:
+		case x == nil && hasLetter:
 			w.report.deadLetters++
 		case x == nil && r.value[0] != rowRequired:
 			w.report.excuse(r.value[0])

@@ -85,6 +85,7 @@ type outboxSession struct {
 	loop    *loop
 	change  replication.Change
 	result  OutboxReport
+	unlock  func() // see absent.Lock
 }
 
 // RunOutbox sends chosen rows of an outbox as events. A row that cannot be sent is counted in the report, and is no
@@ -94,6 +95,7 @@ func RunOutbox(ctx context.Context, o OutboxOptions) (_ OutboxReport, err error)
 	o.Router.OnFailedEvent = func(e extras.FailedEvent) error { return &invalidRow{e} }
 	s := &outboxSession{
 		session: &session{o: o.Options, base: context.WithoutCancel(ctx)}, options: &o, spool: newRowSpool(),
+		unlock: func() {},
 		result: OutboxReport{
 			ID: o.ID, Table: o.Table, DryRun: o.DryRun, InPlace: o.InPlace, Prefix: o.Prefix, Topics: []OutboxTopic{},
 		},
@@ -104,7 +106,8 @@ func RunOutbox(ctx context.Context, o OutboxOptions) (_ OutboxReport, err error)
 	if s.source, err = (verify.Options{Spec: o.Spec, WaitingEvent: o.WaitingEvent}).OpenEventSource(ctx); err != nil {
 		return s.result, err
 	}
-	defer s.source.Close() // last, because it has the lock
+	defer s.source.Close()
+	defer func() { s.unlock() }() // after the producer is closed
 	defer s.close()
 	defer func() { err = errors.Join(err, s.spool.clear()) }()
 	if err := s.open(ctx); err != nil {

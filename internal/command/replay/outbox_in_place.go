@@ -53,11 +53,11 @@ func (s *outboxSession) fillLiveTopics(ctx context.Context) (err error) {
 	if err := s.awaitConnector(ctx); err != nil {
 		return err
 	}
-	if err := s.compare(ctx, search); err != nil {
+	letters, _, err := s.rows.Letters(ctx)
+	if err != nil {
 		return err
 	}
-	letters, err := s.rows.Unsent(ctx)
-	if err != nil {
+	if err := s.compare(ctx, search); err != nil {
 		return err
 	}
 	if err := s.deliverAll(ctx, func() error { return s.sendAbsent(ctx, search, letters, pending) }); err != nil {
@@ -98,9 +98,11 @@ func (s *outboxSession) becomeOnlySender(ctx context.Context) error {
 			return err
 		}
 		onWait := func() { s.o.Logger.Info().Msg(logmsg.WaitingForOtherSender) }
-		if err := absent.Lock(ctx, s.source.Conn, s.o.Slot, onWait); err != nil {
+		unlock, err := absent.Lock(ctx, s.o.ConnectPrimary, s.o.Slot, onWait)
+		if err != nil {
 			return err
 		}
+		s.unlock = unlock
 	}
 	return s.beginDelivery(ctx)
 }
@@ -217,7 +219,7 @@ func compactedRefusal(topic string) error {
 	}, useReplayTopics)
 }
 
-// sendAbsent goes through the spool. letters has the ids of the events that are dead letters.
+// sendAbsent goes through the spool. letters is the result of undelivered.Rows.Letters.
 func (s *outboxSession) sendAbsent(
 	ctx context.Context, search *absent.Search, letters map[string]bool, pending *pendingRows,
 ) error {

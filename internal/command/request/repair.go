@@ -56,11 +56,13 @@ func sendAndWait(ctx context.Context, spec connector.Spec, r checkpoint.Request,
 		return refuseStopped("is not streaming", "start walrelay run, or resolve what walrelay status shows, and repeat this command")
 	}
 	isOutbox := func(table string) bool { return glob.Any(spec.Publications.Outbox, table) }
-	if r.Action == checkpoint.ActionRepair && slices.ContainsFunc(r.Tables, isOutbox) {
-		// outbox replay --in-place could send the same events. The caller has logged that it waits.
-		if err := absent.Lock(ctx, conn, spec.Slot, func() {}); err != nil {
+	repairsOutbox := r.Action == checkpoint.ActionRepair && slices.ContainsFunc(r.Tables, isOutbox)
+	if repairsOutbox || r.Action == undelivered.Send {
+		unlock, err := absent.Lock(ctx, spec.ConnectPrimary, spec.Slot, func() {}) // the caller has logged that it waits
+		if err != nil {
 			return err
 		}
+		defer unlock()
 	}
 	offset, err := write(ctx, k.Store, r)
 	for seen := time.Now(); err == nil; {

@@ -109,23 +109,49 @@ func (l Letters) Find(ctx context.Context) (map[string]Found, error) {
 	return all, l.scan(ctx, start, end, onLetter, onReceipt)
 }
 
-// ByPosition reads the whole topic. The result has the position header of each letter, and whether its event is unsent:
-// the letter is open, or was dismissed.
+// ByPosition is index for the header position.
 func (l Letters) ByPosition(ctx context.Context) (map[string]bool, error) {
+	unsent, _, err := l.index(ctx, func(_ string, r *kgo.Record) string { return string(fold.Header(r, "position")) })
+	return unsent, err
+}
+
+// ByID is index for the event ids of one outbox table.
+func (l Letters) ByID(ctx context.Context, outbox, idColumn string) (unsent map[string]bool, expired bool, _ error) {
+	return l.index(ctx, func(table string, r *kgo.Record) string {
+		if table != outbox {
+			return ""
+		}
+		inRow := fold.Member(fold.Member(r.Value, `"row"`), strconv.Quote(idColumn))
+		return cmp.Or(EventID(r), textOf(inRow)) // the header is there if the id is inside a column
+	})
+}
+
+// index reads the whole topic. The result has each event with a letter, unless its name is empty, and whether it is
+// unsent: a letter is open, or was dismissed. expired means that older letters are gone.
+//
+// Read the letters before the topics of the events. Otherwise an event that the connector sends in between looks absent,
+// although its letter is closed.
+func (l Letters) index(
+	ctx context.Context, name func(outbox string, letter *kgo.Record) string,
+) (unsent map[string]bool, expired bool, _ error) {
 	start, end, err := l.offsets(ctx)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	unsent, positions := map[string]bool{}, map[place]string{}
-	err = l.scan(ctx, start, end, func(_ string, r *kgo.Record) {
-		position := string(fold.Header(r, "position"))
-		unsent[position], positions[place{r.Partition, r.Offset}] = true, position
+	unsent, open := map[string]bool{}, map[place]string{}
+	err = l.scan(ctx, start, end, func(outbox string, r *kgo.Record) {
+		if event := name(outbox, r); event != "" {
+			unsent[event], open[place{r.Partition, r.Offset}] = false, event
+		}
 	}, func(x receipt, letter place) {
-		if position, known := positions[letter]; known {
-			unsent[position] = x.Outcome == outcomeDismissed
+		if x.Outcome != outcomeDismissed {
+			delete(open, letter)
 		}
 	})
-	return unsent, err
+	for _, event := range open {
+		unsent[event] = true
+	}
+	return unsent, fold.Span(nil, start) > 0, err
 }
 
 // IsForeign reports whether a record in a shared topic names another connector.

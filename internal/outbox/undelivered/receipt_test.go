@@ -54,3 +54,21 @@ func TestAReceiptEndsItsOwnLetterOnAMirror(t *testing.T) {
 		t.Errorf("unsent: %v, error %v; want %v", unsent, err, want)
 	}
 }
+
+// Names and ids are compared as they are, however JSON has them.
+func TestADeadLetterIsOfItsRow(t *testing.T) {
+	var records partition
+	for _, letter := range []string{
+		`{"table":"shop & co.outbox","op":"c","row":{"event<id>":"7"}}`,
+		`{"table":"shop & co.outbox","op":"c","row":{"event<id>":"a\"b\\\u0001"}}`,
+		`{"table":"shop & co.outbox","op":"c","row":{"event<id>":null}}`,
+		`{"table":"public.t","op":"c","row":{"event<id>":"8"}}`,
+	} {
+		records = append(records, &kgo.Record{Value: []byte(letter)})
+	}
+	l := Letters{Reader: records, Ledger: Ledger{"shop & co.outbox": {}, "public.t": {}}}
+	unsent, _, err := l.ByID(t.Context(), "shop & co.outbox", "event<id>")
+	if want := map[string]bool{"7": true, "a\"b\\\x01": true}; err != nil || !maps.Equal(unsent, want) {
+		t.Errorf("unsent: %v, error %v; want %v", unsent, err, want)
+	}
+}

@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -92,50 +90,9 @@ func (r *Rows) Decode(ctx context.Context, record *kgo.Record) (string, error) {
 	return id, r.finder.decode(ctx, r.from.form, record)
 }
 
-// DeadLetters returns the ids of the events that have become dead letters, and whether older letters have expired.
-func (r *Rows) DeadLetters(ctx context.Context) (ids map[string]bool, expired bool, err error) {
-	start, end, err := r.finder.offsets(ctx)
-	if err != nil {
-		return nil, false, err
-	}
-	for _, offset := range start {
-		expired = expired || offset > 0
-	}
-	ids, name := map[string]bool{}, r.Relation.Schema+"."+r.Relation.Name
-	err = r.finder.scan(ctx, start, end, func(outbox string, record *kgo.Record) {
-		if outbox == name {
-			ids[r.idOfLetter(record)] = true
-		}
-	}, func(receipt, place) {})
-	return ids, expired, err
-}
-
-// Unsent returns the ids of the events whose dead letters are open or dismissed.
-func (r *Rows) Unsent(ctx context.Context) (map[string]bool, error) {
-	start, end, err := r.finder.offsets(ctx)
-	if err != nil {
-		return nil, err
-	}
-	letters, name := map[place]string{}, r.Relation.Schema+"."+r.Relation.Name
-	err = r.finder.scan(ctx, start, end, func(outbox string, record *kgo.Record) {
-		if outbox == name {
-			letters[place{record.Partition, record.Offset}] = r.idOfLetter(record)
-		}
-	}, func(x receipt, letter place) {
-		if x.Outcome != outcomeDismissed {
-			delete(letters, letter)
-		}
-	})
-	ids := map[string]bool{}
-	for _, id := range letters {
-		ids[id] = true
-	}
-	return ids, err
-}
-
-func (r *Rows) idOfLetter(letter *kgo.Record) string {
-	inRow := fold.Member(fold.Member(letter.Value, `"row"`), strconv.Quote(r.from.form.IDColumn()))
-	return cmp.Or(EventID(letter), textOf(inRow))
+// Letters is Letters.ByID for this outbox.
+func (r *Rows) Letters(ctx context.Context) (unsent map[string]bool, expired bool, _ error) {
+	return r.finder.ByID(ctx, r.Relation.Schema+"."+r.Relation.Name, r.from.form.IDColumn())
 }
 
 // selectSQL returns the query for the columns of s.rel, followed by some more expressions, and the field that has each

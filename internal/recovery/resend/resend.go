@@ -149,6 +149,9 @@ func (c *Comparison) compare(ctx context.Context) error {
 	if err := c.readWAL(ctx); err != nil {
 		return err
 	}
+	if c.letters, err = letters.ByPosition(ctx); err != nil {
+		return &absent.ReadError{Topic: wal.Spec.Router.DeadLetterTopic, Err: err}
+	}
 	for _, name := range known {
 		if !c.o.IsIntact(name) {
 			c.number(name)
@@ -161,9 +164,6 @@ func (c *Comparison) compare(ctx context.Context) error {
 	}
 	if err := c.search.Compare(ctx, func() {}); err != nil {
 		return err
-	}
-	if c.letters, err = letters.ByPosition(ctx); err != nil {
-		return &absent.ReadError{Topic: wal.Spec.Router.DeadLetterTopic, Err: err}
 	}
 	if err := c.addFound(); err != nil {
 		return err

@@ -153,7 +153,7 @@ func (s *Search) describe(ctx context.Context) error {
 			return err
 		}
 	}
-	if s.letters, s.history.lettersExpired, err = s.rows.DeadLetters(ctx); err != nil {
+	if s.letters, s.history.lettersExpired, err = s.rows.Letters(ctx); err != nil {
 		return err
 	}
 	s.hadOtherTopics = s.mayHaveOtherTopics()
@@ -253,7 +253,7 @@ func (s *Search) readRows(ctx context.Context, condition string, visit func(entr
 		e := s.newEntry(s.records.topicIndex(event.Topic), event.ID, event.Key, event.Value)
 		e.flags, e.xmin = rowFlags(number(values[0])), number(values[1])
 		e.micros, e.lead, e.seq = micros(values[2]), parseLead(values[3]), number(values[4])
-		if s.letters[string(event.ID)] {
+		if _, hasLetter := s.letters[string(event.ID)]; hasLetter {
 			e.flags |= lettered
 		}
 		if absence.IsUUID(event.ID) {
