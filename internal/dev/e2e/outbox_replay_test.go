@@ -8,14 +8,11 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/fold"
-	"github.com/walrelay/walrelay/internal/outbox/absent"
 )
 
 const (
@@ -234,24 +231,6 @@ func TestARepairOfEventsWaitsForAReplayInPlace(t *testing.T) {
 		s.PG.Exec(publication + "ADD TABLE outbox")
 		s.start()
 		s.shows("may be missing", true)
-
-		replaying, err := pgx.Connect(s.t.Context(), s.PG.DSN())
-		if err == nil {
-			err = absent.Lock(s.t.Context(), replaying, "walrelay_"+s.Name, func() {})
-		}
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		repair := harness.Start(s.t, s.config, "verify", "--repair", "--table", "outbox")
-		s.PG.WaitValue("2", `SELECT count(*) FROM pg_stat_activity
-			WHERE datname = current_database() AND query LIKE 'SELECT pg_catalog.pg_try_advisory_lock(%'`)
-		s.has("good", "")
-		if err := replaying.Close(s.t.Context()); err != nil {
-			s.t.Fatal(err)
-		}
-		if code := repair.Wait(longTimeout); code != 0 {
-			s.t.Fatalf("exit code %d\n%s", code, repair.Stderr())
-		}
-		s.has("good", "1")
+		s.waitsForOtherSender("good")
 	})
 }

@@ -1,0 +1,119 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// holdAtDeadLetters makes kfake hold the next lookup of the dead-letter topic's offsets, until release is called.
+func (s *eventShop) holdAtDeadLetters() (isHeld func() (bool, error), release func()) {
+	var held atomic.Bool
+	ctx, release := context.WithCancel(s.t.Context())
+	isLetters := func(t kmsg.ListOffsetsRequestTopic) bool { return t.Topic == s.Name+".dead-letter" }
+	s.Kafka.Fake().ControlKey(kmsg.ListOffsets.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		if slices.ContainsFunc(r.(*kmsg.ListOffsetsRequest).Topics, isLetters) && !held.Swap(true) {
+			s.Kafka.Fake().SleepControl(func() { <-ctx.Done() })
+		}
+		return nil, nil, false
+	})
+	return func() (bool, error) { return held.Load(), nil }, release
+}
+
+// The request is that of a verify --repair which was interrupted, and so holds no lock.
+func TestADeadLetterThatIsSentDuringASearchIsNotSentAgain(t *testing.T) {
+	t.Parallel()
+	for name, command := range map[string]string{"replay": replayInPlace, "recover": "recover --accept-kafka --yes"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			eachEventSource(t, "stream", func(s *eventShop) {
+				s.useDeadLetters()
+				s.emit(1, "good", "large")
+				s.command(0, "run --until-caught-up")
+				if _, err := kadm.NewClient(s.Kafka.Client(s.t)).DeleteTopic(s.t.Context(), s.Name+".good"); err != nil {
+					s.t.Fatal(err)
+				}
+				s.Kafka.CreateTopic(s.t, s.Name+".good", 1)
+				s.start()
+				s.shows("event-topic-deleted", true)
+
+				isHeld, release := s.holdAtDeadLetters()
+				searching := harness.Start(s.t, s.config, strings.Fields(command)...)
+				harness.WaitFor(s.t, "the read of the dead letters", longTimeout, isHeld)
+				store := kafka.NewStore(s.Kafka.Client(s.t), kafka.StoreOptions{Topic: "_walrelay." + s.Name})
+				request := checkpoint.NewControl(undelivered.Send, []string{"public.outbox"}, time.Now())
+				if _, err := store.Request(s.t.Context(), request); err != nil {
+					s.t.Fatal(err)
+				}
+				s.has("good", "2")
+				release()
+				if code := searching.Wait(longTimeout); code != 0 {
+					s.t.Fatalf("exit code %d\n%s", code, searching.Stderr())
+				}
+				s.has("good", "2 1")
+			})
+		})
+	}
+}
+
+// waitsForOtherSender runs a repair while another sender has the lock, and requires that topic stays empty meanwhile.
+func (s *eventShop) waitsForOtherSender(topic string) {
+	s.t.Helper()
+	connect := func(ctx context.Context, _ ...replication.ConnOption) (*pgx.Conn, error) {
+		return pgx.Connect(ctx, s.PG.DSN())
+	}
+	unlock, err := absent.Lock(s.t.Context(), connect, "walrelay_"+s.Name, func() {})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	repair := harness.Start(s.t, s.config, "verify", "--repair", "--table", "outbox")
+	harness.WaitFor(s.t, "the repair to wait or to send", longTimeout, func() (bool, error) {
+		senders := s.PG.Value(`SELECT count(*) FROM pg_stat_activity
+			WHERE datname = current_database() AND query LIKE 'SELECT pg_catalog.pg_try_advisory_lock(pg_catalog.hash%'`)
+		return senders == "2" || len(s.Kafka.Committed(s.t, s.Name+"."+topic)) > 0, nil
+	})
+	s.has(topic, "")
+	unlock()
+	if code := repair.Wait(longTimeout); code != 0 {
+		s.t.Fatalf("exit code %d\n%s", code, repair.Stderr())
+	}
+	s.has(topic, "1")
+}
+
+func TestARepairOfDeadLettersWaitsOnThePrimary(t *testing.T) {
+	t.Parallel()
+	s := &eventShop{World: harness.Restricted(t, harness.Dedicated(), harness.Major(max(16, harness.DefaultMajor(t)))), t: t}
+	s.SQL(`CREATE TABLE outbox (id int PRIMARY KEY, aggregate_type text, event_type text DEFAULT 'made', payload text)`)
+	s.config = s.Config("  tables: []\ntopics: {create: false, partitions: 1}\nreplay: {retain-wal: 0}\n" +
+		"outbox: [{table: public.outbox, after: keep, topic: '{prefix}.{aggregate_type}'}]\n")
+	s.useDeadLetters()
+	s.SetUp(s.config)
+	standby := s.PG.Standby(map[string]string{"hot_standby_feedback": "on"})
+	standbyDSN := strings.Replace(s.DSN(), s.PG.Server.Addr(), standby.Server.Addr(), 1)
+	s.config = strings.Replace(s.config, s.DSN(), fmt.Sprintf("%s\n  primary-dsn: %s", standbyDSN, s.DSN()), 1)
+	s.start()
+	harness.WaitFor(t, "the slot on the standby", longTimeout, func() (bool, error) {
+		s.PG.Exec("SELECT pg_log_standby_snapshot()") // which the creation of a slot waits for
+		return standby.Value("SELECT count(confirmed_flush_lsn) FROM pg_replication_slots WHERE active") == "1", nil
+	})
+	waitStreaming(s.running)
+	s.emit(1, "late")
+	s.shows("dead letters: 1", true)
+	s.Kafka.CreateTopic(t, s.Name+".late", 1)
+	s.waitsForOtherSender("late")
+}
