@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -126,7 +127,7 @@ func (s *session) readChunk(
 			held[h.key] = true
 			continue
 		}
-		c.New = tuple(c.New, values)
+		c.New = undelivered.AppendTuple(c.New[:0], values)
 		records := s.batch.Records()
 		if err := s.route(ctx, &c); err != nil {
 			s.failedShard = h.key & (shards - 1)
@@ -167,16 +168,4 @@ func refuseToDelete(t *table) error {
 		fmt.Sprintf("ALTER TABLE %s ADD COLUMN published_at timestamptz, so that rows of dead letters are "+
 			"marked and stay", t.mark.PrintableSQL()),
 		"or raise max.message.bytes of the topics")
-}
-
-func tuple(to replication.Tuple, values [][]byte) replication.Tuple {
-	to = to[:0]
-	for _, v := range values {
-		kind := replication.ValueText
-		if v == nil {
-			kind = replication.ValueNull
-		}
-		to = append(to, replication.Value{Kind: kind, Text: v})
-	}
-	return to
 }

@@ -81,7 +81,7 @@ func (m *movedRows) addRecord(c *tablePass, topic string, r *kgo.Record) error {
 	}
 	m.value = c.events.appendSpelled(m.value[:0], r.Key, r.Value)
 	e := absent.Event{Topic: topic, ID: []byte(id), Key: r.Key, Value: m.value}
-	sharesIDs := m.isAlone && absent.IsUUID(e.ID) && m.letters.IsOwn(r)
+	sharesIDs := m.isAlone && m.letters.IsOwn(r)
 	return m.search.AddRecord(e, r.Timestamp, sharesIDs)
 }
 

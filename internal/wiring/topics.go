@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 type (
@@ -144,16 +144,14 @@ func MoveTopics(o *connector.Spec, c config.Config, prefix string) (err error) {
 
 // EventTopicGlobs returns a glob for each outbox. It has * for the parts of the topic that depend on the event.
 func EventTopicGlobs(c config.Config) map[string]string {
-	variable := regexp.MustCompile(`\$?\{[^}]*\}|\$\d+`)
 	globs := map[string]string{}
 	for _, o := range c.Outbox {
-		topic := cmp.Or(strings.ReplaceAll(o.Topic, "{prefix}", c.Topics.Prefix), o.Route.Replacement, "outbox.event.*")
-		globs[cmp.Or(o.Table, o.Prefix)] = variable.ReplaceAllStringFunc(topic, func(field string) string {
-			if glob.IsPattern(o.Table) && (field == "{schema}" || field == "{table}") {
-				return field // tail fills it in
-			}
-			return "*"
-		})
+		schema, table := "*", "*"
+		if glob.IsPattern(o.Table) {
+			schema, table = "{schema}", "{table}" // tail fills them in
+		}
+		entry := outbox.Options{Topic: o.Topic, Route: outbox.RouteOptions{Replacement: o.Route.Replacement}}
+		globs[cmp.Or(o.Table, o.Prefix)] = entry.TopicGlob(c.Topics.Prefix, schema, table)
 	}
 	return globs
 }

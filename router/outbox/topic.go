@@ -1,7 +1,9 @@
 package outbox
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -38,6 +40,18 @@ func (o Options) TopicStart(prefix string) (start string, whole bool) {
 		return pattern[:i], false
 	}
 	return pattern, true
+}
+
+// topicField matches a field of a topic's template, or a group in a route's replacement.
+var topicField = regexp.MustCompile(`\$?\{[^}]*\}|\$\d+`)
+
+// TopicGlob returns a glob for the topics of an outbox, with * for each part that depends on the row. The arguments are
+// the values of the fields with their names. Publications store the result for "*" and "*", so that must not change.
+func (o Options) TopicGlob(prefix, schema, table string) string {
+	template := strings.ReplaceAll(o.Topic, "{prefix}", prefix)
+	names := map[string]string{"{schema}": schema, "{table}": table}
+	return topicField.ReplaceAllStringFunc(cmp.Or(o.Route.Replacement, template, defaultTopicStart+"*"),
+		func(field string) string { return cmp.Or(names[field], "*") })
 }
 
 // defaultTopic sets the topic to outbox.event.{aggregate_type}, or to outbox.event.{event_type} if there is no

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -94,13 +95,6 @@ func (c *outboxes) route(ctx context.Context, row *replication.Change, batch *ro
 }
 
 func rowOf(rel *replication.Relation, values [][]byte) *replication.Change {
-	row := &replication.Change{Op: replication.OpRead, Relation: rel, Read: &replication.ReadPoint{}}
-	for _, text := range values {
-		kind := replication.ValueText
-		if text == nil {
-			kind = replication.ValueNull
-		}
-		row.New = append(row.New, replication.Value{Kind: kind, Text: text})
-	}
-	return row
+	row := undelivered.AppendTuple(nil, values)
+	return &replication.Change{Op: replication.OpRead, Relation: rel, New: row, Read: &replication.ReadPoint{}}
 }

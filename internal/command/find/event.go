@@ -18,6 +18,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/verify"
@@ -212,11 +213,7 @@ func (t *eventTarget) topics(ctx context.Context) ([]string, *replication.Change
 
 // match implements target.
 func (t *eventTarget) match(ctx context.Context, r *kgo.Record) (bool, error) {
-	isID := func(h kgo.RecordHeader) bool { return h.Key == "id" || h.Key == "ce_id" }
-	if i := slices.IndexFunc(r.Headers, isID); i < 0 || string(r.Headers[i].Value) != t.id {
-		return false, nil
-	}
-	if t.isForeign(r) {
+	if undelivered.EventID(r) != t.id || t.isForeign(r) {
 		return false, nil
 	}
 	key, value := t.o.Registry != nil, t.o.Registry != nil

@@ -1,11 +1,8 @@
 package ownership
 
 import (
-	"cmp"
 	"fmt"
 	"hash/crc32"
-	"regexp"
-	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/router"
@@ -15,9 +12,6 @@ const (
 	defaultTopics = "outbox.event.*"
 	messagesWith  = "messages with prefix "
 )
-
-// rowValue matches what a row contributes to a topic's name: a template's field, or a group of outbox[].route.
-var rowValue = regexp.MustCompile(`\$?\{[^}]*\}|\$\d+`)
 
 // route says where the events of an outbox entry go. Other releases read its JSON form.
 type route struct {
@@ -29,12 +23,10 @@ type route struct {
 
 func routesOf(o router.Options, cluster string) (routes []route) {
 	for _, entry := range o.Outbox {
-		r := route{Outbox: entry.Schema + "." + entry.Table, Cluster: cluster}
+		r := route{Outbox: entry.Schema + "." + entry.Table, Topics: entry.TopicGlob(o.Prefix, "*", "*"), Cluster: cluster}
 		if entry.Table == "" {
 			r.Outbox = messagesWith + entry.Prefix
 		}
-		topic := cmp.Or(entry.Route.Replacement, strings.ReplaceAll(entry.Topic, "{prefix}", o.Prefix), defaultTopics)
-		r.Topics = rowValue.ReplaceAllString(topic, "*")
 		if len(entry.Where) > 0 {
 			r.Where = hash(entry.Where) // every role can read a route
 		}

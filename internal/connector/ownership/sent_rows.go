@@ -101,7 +101,7 @@ func (s *rowSample) add(e router.Event, due bool, occurred string) {
 
 // compare adds to m what a record shows. An equal serial id alone shows nothing.
 func (s *rowSample) compare(r *kgo.Record, m *matches) {
-	id := string(fold.Header(r, "id")) + string(fold.Header(r, "ce_id"))
+	id := undelivered.EventID(r)
 	e, found := s.events[eventName{r.Topic, id}]
 	if !found {
 		return

@@ -43,6 +43,7 @@ func TestADeadLetterThatIsSentDuringASearchIsNotSentAgain(t *testing.T) {
 			t.Parallel()
 			eachEventSource(t, "stream", func(s *eventShop) {
 				s.useDeadLetters()
+				s.config += "audit: {enabled: false}\n" // it reads the dead letters too
 				s.emit(1, "good", "large")
 				s.command(0, "run --until-caught-up")
 				if _, err := kadm.NewClient(s.Kafka.Client(s.t)).DeleteTopic(s.t.Context(), s.Name+".good"); err != nil {
@@ -98,8 +99,10 @@ func (s *eventShop) waitsForOtherSender(topic string) {
 func TestARepairOfDeadLettersWaitsOnThePrimary(t *testing.T) {
 	t.Parallel()
 	s := &eventShop{World: harness.Restricted(t, harness.Dedicated(), harness.Major(max(16, harness.DefaultMajor(t)))), t: t}
-	s.SQL(`CREATE TABLE outbox (id int PRIMARY KEY, aggregate_type text, event_type text DEFAULT 'made', payload text)`)
-	s.config = s.Config("  tables: []\ntopics: {create: false, partitions: 1}\nreplay: {retain-wal: 0}\n" +
+	s.SQL(`CREATE TABLE outbox (id int PRIMARY KEY, aggregate_type text, event_type text DEFAULT 'made', payload text);
+		CREATE PUBLICATION own FOR TABLE outbox`)
+	s.config = s.Config("  tables: []\n  publication: own\n  publication-mode: existing\n" +
+		"topics: {create: false, partitions: 1}\nreplay: {retain-wal: 0}\n" +
 		"outbox: [{table: public.outbox, after: keep, topic: '{prefix}.{aggregate_type}'}]\n")
 	s.useDeadLetters()
 	s.SetUp(s.config)

@@ -50,12 +50,15 @@ type Options struct {
 	// UnknownIDs, with ByPosition, means that any record may have got another id than its event has now.
 	UnknownIDs bool
 
-	// SharesIDs reports whether a record is known to come from the same outbox, so that its id alone identifies it.
+	// SharesIDs reports whether a record is known to come from the same outbox, so that its id alone identifies it in
+	// its topic. In another topic, that takes a UUID.
 	SharesIDs func(*kgo.Record) bool
 	// OtherTopics are searched too, because the events may have gone there under earlier settings.
 	OtherTopics []string
 	// OtherIDsUntil is the time before which a record may have got another id than its event has now.
 	OtherIDsUntil time.Time
+	// CompactedUntil has, by topic, the time before which a record may have replaced the other events of its key.
+	CompactedUntil map[string]time.Time
 }
 
 // Search compares events with their topics. It keeps a quarter of a byte for each event, and spills the rest to
@@ -87,7 +90,7 @@ func (s *Search) Add(e Event) error {
 	if s.o.ByPosition {
 		return s.join.addEvent(s.hasher.streamedTraits(e, s.o, true, !s.o.OtherIDsUntil.IsZero()))
 	}
-	return s.join.addEvent(s.hasher.traits(e, s.o, true, !s.o.OtherIDsUntil.IsZero()))
+	return s.join.addEvent(s.hasher.traits(e, s.o, true, !s.o.OtherIDsUntil.IsZero(), !s.o.CompactedUntil[e.Topic].IsZero()))
 }
 
 // Topics returns the topics of the events, sorted.
@@ -122,7 +125,8 @@ func (s *Search) Compare(ctx context.Context, onRecord func()) error {
 // AddRecord is for a caller that reads the topics itself, and then calls Join instead of Compare. e is a decoded record,
 // and sharesIDs is as in Options. It does not support ByPosition.
 func (s *Search) AddRecord(e Event, written time.Time, sharesIDs bool) error {
-	return s.join.addRecord(s.hasher.traits(e, s.o, sharesIDs, written.Before(s.o.OtherIDsUntil)))
+	compacted := written.Before(s.o.CompactedUntil[e.Topic])
+	return s.join.addRecord(s.hasher.traits(e, s.o, sharesIDs, written.Before(s.o.OtherIDsUntil), compacted))
 }
 
 // Join sets the verdicts, after the last AddRecord.

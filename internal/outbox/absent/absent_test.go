@@ -63,6 +63,10 @@ func search(t *testing.T, o Options, records topics, events ...string) *Search {
 func TestOnlyAnEventThatNoRecordMayBeIsAbsent(t *testing.T) {
 	alone := Options{SharesIDs: func(*kgo.Record) bool { return true }}
 	rerouted, byPosition := Options{OtherTopics: []string{"old"}}, Options{ByPosition: true}
+	const uuid = "0a0b0c0d-0000-4000-8000-000000000001"
+	choosing := Options{SharesIDs: alone.SharesIDs, OtherTopics: rerouted.OtherTopics}
+	edited := Options{SharesIDs: alone.SharesIDs, OtherTopics: rerouted.OtherTopics, OtherIDsUntil: written.Add(time.Second)}
+	compacted := func(until time.Time) Options { return Options{CompactedUntil: map[string]time.Time{"t": until}} }
 	renumbered := Options{OtherIDsUntil: written.Add(time.Second)}
 	moved := Options{ByPosition: true, OtherTopics: rerouted.OtherTopics, OtherIDsUntil: renumbered.OtherIDsUntil}
 	unknown := Options{ByPosition: true, UnknownIDs: true}
@@ -83,6 +87,12 @@ func TestOnlyAnEventThatNoRecordMayBeIsAbsent(t *testing.T) {
 		"unrelated topic":            {alone, topics{"old 1 k v"}, "t 1 k v", Absent},
 		"former topic":               {rerouted, topics{"old 1 k v"}, "t 1 k v", Similar},
 		"other outbox's topic":       {rerouted, topics{"old 1 k V"}, "t 1 k v", Absent},
+		"number of another type":     {choosing, topics{"old 1 K V"}, "t 1 k v", Absent},
+		"uuid in another topic":      {choosing, topics{"old " + uuid + " K V"}, "t " + uuid + " k v", Similar},
+		"former topic and format":    {edited, topics{"old 1 K V"}, "t 1 k v", Similar},
+		"replaced by compaction":     {compacted(written.Add(time.Second)), topics{"t 2 k V"}, "t 1 k v", Similar},
+		"only event of its key":      {compacted(written.Add(time.Second)), topics{"t 2 K V"}, "t 1 k v", Absent},
+		"key used after compaction":  {compacted(written), topics{"t 2 k V"}, "t 1 k v", Absent},
 		"former id":                  {renumbered, topics{"t 9 k v"}, "t 1 k v", Similar},
 		"former id as key":           {renumbered, topics{"t 9 9 v"}, "t 1 1 v", Similar},
 		"newer than the new ids":     {Options{OtherIDsUntil: written}, topics{"t 9 k v"}, "t 1 k v", Absent},

@@ -23,9 +23,9 @@ type hasher struct {
 
 func newHasher() hasher { return hasher{seed: maphash.MakeSeed()} }
 
-// traits returns the traits of an event or a record, which are valid until the next call. byID adds the one that
-// has neither key nor value, and withoutID the one that has no id.
-func (h *hasher) traits(e Event, o Options, byID, withoutID bool) []trait {
+// traits returns the traits of an event or a record, which are valid until the next call. byID adds those that
+// have neither key nor value, withoutID the one that has no id, and compacted the one that has only topic and key.
+func (h *hasher) traits(e Event, o Options, byID, withoutID, compacted bool) []trait {
 	h.list = h.list[:0]
 	topic, id := maphash.String(h.seed, e.Topic), h.of(e.ID)
 	key, value := h.of(e.Key), h.of(e.Value)
@@ -34,12 +34,19 @@ func (h *hasher) traits(e Event, o Options, byID, withoutID bool) []trait {
 	// updated, or whose payload has another format.
 	h.add(Similar, parts{topic: topic, id: id, key: key})
 	h.add(Similar, parts{topic: topic, id: id, value: value})
+	if byID {
+		h.add(Similar, parts{topic: topic, id: id})
+	}
+	if compacted {
+		h.add(Similar, parts{topic: topic, key: key})
+	}
 	if len(o.OtherTopics) > 0 {
 		topic = 0
 		h.add(Similar, parts{id: id, key: key, value: value})
-	}
-	if byID {
-		h.add(Similar, parts{topic: topic, id: id})
+		// An edit of the entry can change the topic and the format at once.
+		if idSuffices := IsUUID(e.ID) || withoutID; byID && idSuffices {
+			h.add(Similar, parts{id: id})
+		}
 	}
 	if withoutID {
 		if bytes.Equal(e.Key, e.ID) { // it has changed with the id
