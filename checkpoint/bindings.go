@@ -123,6 +123,8 @@ type BoundTable struct {
 	Excluded bool `json:"excluded,omitempty"`
 	Sent     bool `json:"sent,omitempty"`
 	Late     bool `json:"late,omitempty"`
+	// RenamedFrom is the name under which it was captured, while the configuration neither selects nor excludes this one.
+	RenamedFrom string `json:"renamed_from,omitempty"`
 	// Filter is the entry of source.rows that covers this name, or covered a former one.
 	Filter string `json:"filter,omitempty"`
 	// Columns holds the column names of an excluded or filtered table, so that its copies are known after a DROP.

@@ -74,28 +74,31 @@ func (r *reloader) report() problem.Report {
 // problemsGauge returns the metric that counts the problems in status. Registering it needs a current connector.
 func (r *reloader) problemsGauge() prometheus.Collector { return phase.ProblemsGauge(r.report) }
 
-// ready is that of the current connector, unless the reloader has a problem.
+// ready is that of the current connector, unless the reloader has a problem that makes it unready.
 func (r *reloader) ready() (role string, err error) {
 	role, err = r.current.Load().ready()
-	if problems, _ := problem.Texts(r.problems()); err == nil && len(problems) > 0 {
+	if problems := problem.NewReport(r.problems()).Unready(); err == nil && len(problems) > 0 {
 		return role, errors.New(problems[0])
 	}
 	return role, err
 }
 
 // problems reports that the last SIGHUP did not apply the whole file. They hold no table, or one typo would stop them
-// all. They make the instance not ready, also as a standby, which would take over with the previous configuration.
+// all. Only columns that may leak make the instance not ready, also as a standby, which would take over with them.
 func (r *reloader) problems() (list []problem.Problem) {
-	add := func(text, remedy string) {
-		list = append(list, problem.Problem{Code: problem.Reload, Text: text, Remedy: remedy})
-	}
 	if last := r.last.Load(); last != nil && last.Result == reloadRejected {
-		add("configuration not reloaded, the previous one stays in effect: "+last.Reason,
-			"correct that, or put the previous file back, and send SIGHUP again")
+		list = append(list, problem.Problem{
+			Code: problem.Reload, KeepsReady: true,
+			Text:   "configuration not reloaded, the previous one stays in effect: " + last.Reason,
+			Remedy: "correct that, or put the previous file back, and send SIGHUP again",
+		})
 	}
 	if r.columnsDiffer.Load() {
-		add("the file's source.columns is not in effect, so columns that it hides may still be sent",
-			"run no migration until a reload has applied it; restart if a changed key needs that")
+		list = append(list, problem.Problem{
+			Code:   problem.Reload,
+			Text:   "the file's source.columns is not in effect, so columns that it hides may still be sent",
+			Remedy: "run no migration until a reload has applied it; restart if a changed key needs that",
+		})
 	}
 	if keys := r.pending.Load(); keys != nil && len(*keys) > 0 {
 		list = append(list, problem.Warnings(problem.Reload,

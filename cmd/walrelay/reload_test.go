@@ -141,7 +141,7 @@ func TestTheStatusWarnsUntilTheFileIsInEffect(t *testing.T) {
 	}
 }
 
-func TestAnInstanceIsNotReadyWhileItsFileIsNotInEffect(t *testing.T) {
+func TestTheStatusFailsWhileTheFileIsNotInEffect(t *testing.T) {
 	const start = "name: shop\nkafka: {brokers: ['k:9092']}\nsource:\n  dsn: postgres://u@db/shop\n"
 	const hiding = start + "  columns: {public.users: {exclude: [phone], gone: [phone]}}\n"
 	parse := func(text string) (config.Config, error) {
@@ -159,18 +159,18 @@ func TestAnInstanceIsNotReadyWhileItsFileIsNotInEffect(t *testing.T) {
 	}
 	r.use(running, standby)
 	for _, step := range []struct {
-		name, file     string
-		refusal        error
-		ready, columns bool
+		name, file      string
+		refusal         error
+		passes, columns bool
 	}{
 		{name: "no YAML", file: "a: ["},
-		{name: "put back", file: start, ready: true},
+		{name: "put back", file: start, passes: true},
 		{name: "a typo elsewhere", file: start + "tpyo: 1"},
 		{name: "a typo beside a coming column", file: hiding + "tpyo: 1", columns: true},
 		{name: "refused by the check", file: hiding, refusal: errors.New("refused"), columns: true},
-		{name: "only another key awaits a restart", file: start + "topics: {prefix: other}", ready: true},
+		{name: "only another key awaits a restart", file: start + "topics: {prefix: other}", passes: true},
 		{name: "the columns await a restart", file: hiding + "topics: {prefix: other}", columns: true},
-		{name: "applied", file: hiding, ready: true},
+		{name: "applied", file: hiding, passes: true},
 	} {
 		r.load = func() (config.Config, error) { return parse(step.file) }
 		r.check = func(context.Context, config.Config, config.Config) error {
@@ -186,7 +186,8 @@ func TestAnInstanceIsNotReadyWhileItsFileIsNotInEffect(t *testing.T) {
 		}
 		problems, _ := problem.Texts(r.problems())
 		namesColumns := strings.Contains(strings.Join(problems, "\n"), "source.columns is not in effect")
-		if _, err := r.ready(); (err == nil) != step.ready || namesColumns != step.columns {
+		_, err := r.ready()
+		if (len(problems) == 0) != step.passes || (err != nil) != step.columns || namesColumns != step.columns {
 			t.Errorf("%s: ready: %v; problems: %q", step.name, err, problems)
 		}
 	}

@@ -123,6 +123,7 @@ func (a *app) run(ctx context.Context, f runFlags) error {
 			Status:   r.status,
 			Healthy:  func() error { return r.current.Load().healthy() },
 			Ready:    r.ready,
+			Problems: func() int { return len(r.report().Problems) },
 			Logger:   log.With().Str("component", "admin").Logger(),
 		})
 		if err != nil {

@@ -40,13 +40,13 @@ func newStatusCommand(a *app) *cobra.Command {
 		Use:   "status [-c FILE | --addr URL]...",
 		Short: "Show what a connector is doing, and how far behind it is",
 		Long: "Queries the connector's admin server at URL, at admin.listen of FILE, or at the\n" +
-			"default address. Exits with 0 if the connector is ready, as leader or standby, and\n" +
-			"with 1 otherwise, so it can be used as a container health check.\n\n" +
+			"default address. Exits with 0 if the connector is leader or standby and has no\n" +
+			"problem, and with 1 otherwise, so it can be used as a container health check.\n\n" +
 			"Only the address is needed from FILE. If admin.token is required but not available,\n" +
 			"only readiness is shown. With -c, if the connector does not respond, the state\n" +
 			"stored in Kafka and the database is shown, provided FILE has the credentials.\n\n" +
 			"With several files or addresses, prints one line per connector, worst first, and\n" +
-			"exits with 0 if all are ready. Further arguments are files, as in -c *.yaml.",
+			"exits with 0 if all would. Further arguments are files, as in -c *.yaml.",
 		RunE: func(cmd *cobra.Command, more []string) error {
 			if len(f.files) == 0 && len(more) > 0 {
 				return &exitError{exitUsage, fmt.Errorf("unexpected argument %q: use -c or --addr", more[0])}
@@ -121,7 +121,7 @@ func (a *app) status(ctx context.Context, f statusFlags, addr string) error {
 		return err
 	}
 	if phase.Ready(s.Phase, s.Problems) != nil { // the output has the reason
-		return fmt.Errorf("connector %s is not ready", s.Name)
+		return fmt.Errorf("connector %s is not ready, or has a problem", s.Name)
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (a *app) readiness(ctx context.Context, f statusFlags, addr string) error {
 		_, err = fmt.Fprintf(a.stdout, "ready as %s; details require admin.token\n", role)
 	}
 	if err == nil && role == "" {
-		err = fmt.Errorf("the connector at %s is not ready; details require admin.token", addr)
+		err = fmt.Errorf("the connector at %s is not ready, or has a problem; details require admin.token", addr)
 	}
 	return err
 }
@@ -208,13 +208,14 @@ func getStatus(ctx context.Context, addr, token, name string) (s statusOutput, b
 	return s, body, err
 }
 
-// getRole returns the connector's role, which is empty unless it is ready. That needs no token.
+// getRole returns the connector's role, which is empty unless it is ready and has no problem. That needs no token.
 func getRole(ctx context.Context, addr string) (role string, body []byte, err error) {
 	var answer struct {
-		Ready bool
-		Role  string
+		Ready    bool
+		Role     string
+		Problems int
 	}
-	if body, err = getAdmin(ctx, addr, "/readyz", "", &answer); !answer.Ready {
+	if body, err = getAdmin(ctx, addr, "/readyz", "", &answer); !answer.Ready || answer.Problems > 0 {
 		return "", body, err
 	}
 	return answer.Role, body, err

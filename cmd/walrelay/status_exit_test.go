@@ -23,14 +23,23 @@ func TestTheExitCodeOfStatusIsAHealthCheck(t *testing.T) {
 		phase    phase.Phase
 		problems []string
 		works    bool
+		ready    bool // in spite of the problems
 	}{
-		{phase.Streaming, nil, true}, {phase.Standby, nil, true}, {phase.Polling, nil, true},
-		{phase.Retrying, []string{"no connection"}, false}, {phase.Streaming, []string{"Kafka takes no batch"}, false}, {phase.CreatingSlot, nil, false},
+		{phase.Streaming, nil, true, true}, {phase.Standby, nil, true, true}, {phase.Polling, nil, true, true},
+		{phase.Retrying, []string{"no connection"}, false, false}, {phase.CreatingSlot, nil, false, false},
+		{phase.Streaming, []string{"Kafka takes no batch"}, false, false},
+		{phase.Streaming, []string{"a table was renamed"}, false, true},
 	} {
 		addr := serveAdmin(t, admin.Options{
 			Token:  config.NewSecret("t0k3n"),
 			Status: func() any { return map[string]any{"name": "shop", "phase": tt.phase, "problems": tt.problems} },
-			Ready:  func() (string, error) { return phase.Role(tt.phase), phase.Ready(tt.phase, tt.problems) },
+			Ready: func() (string, error) {
+				if tt.ready {
+					return phase.Role(tt.phase), nil
+				}
+				return phase.Role(tt.phase), phase.Ready(tt.phase, tt.problems)
+			},
+			Problems: func() int { return len(tt.problems) },
 		})
 		file := filepath.Join(t.TempDir(), "walrelay.yaml")
 		text := "name: shop\nsource: {dsn: 'postgres://u:${PGPASSWORD}@db/shop'}\nkafka: {brokers: ['${BROKERS}']}\nadmin: {listen: '" + addr + "', token: '${TOKEN}'}\n"

@@ -8,8 +8,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
-// retiredIDs are risks that no longer exist. A file may still accept them.
-var retiredIDs = []string{"commits-may-wait"}
+// retiredIDs were tickets in earlier releases. A file may still accept them.
+var retiredIDs = []string{"outbox-renamed", "commits-may-wait"}
 
 // accept validates the list of accepted risks. The id of a note is allowed, so that a file stays valid if a later
 // release makes a note of a ticket.

@@ -190,7 +190,7 @@ func (v *validator) source(c Config) {
 	}
 	const nothing = "so that nothing is captured"
 	v.contextPrefix(c)
-	if !slices.Equal(s.Tables, Globs{"!*.*"}) || len(s.Messages)+len(c.Outbox) == 0 { // otherwise it is meant
+	if !slices.Contains(s.Tables, "!*.*") || len(s.Messages)+len(c.Outbox) == 0 { // otherwise it is meant
 		v.globs("source.tables", s.Tables, true, nothing, `"*.*"`)
 	}
 	v.globs("source.messages", s.Messages, false, nothing, `"*"`)

@@ -129,7 +129,7 @@ func (s *Status) Describe(list []problem.Problem, now time.Time) {
 // Ready returns the instance's role, and an error if it is not fulfilling that role.
 func (r *Relay) Ready() (role string, err error) {
 	p := r.status.readinessPhase(time.Now())
-	return phase.Role(p), phase.Ready(p, r.Status().Problems)
+	return phase.Role(p), phase.Ready(p, r.Status().Unready())
 }
 
 // Healthy returns an error if the process cannot recover without a restart.

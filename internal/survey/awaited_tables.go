@@ -11,7 +11,8 @@ import (
 )
 
 // This file keeps a table published that an administrator has added for a newer file, as the script of check --fix
-// does. The role could not add it again. The stream drops its changes until a file selects it.
+// does. The role could not add it again. The stream drops its changes until a file selects it. A table that a
+// rename has stopped stays too, so that it can be renamed back.
 //
 // A table that the connector has stopped selecting must leave the publication. The two cases differ in the table's row
 // in pg_publication_rel, which is a new one each time that the table is added.
@@ -45,7 +46,7 @@ func (s *Surveyor) noteOwnListings(v *Result) {
 	}
 }
 
-// keepAwaited takes the tables that await a newer file out of removable, and returns a note for each.
+// keepAwaited takes the tables that await a newer file out of removable. It returns a note for each that has no problem.
 func (s *Surveyor) keepAwaited(
 	ctx context.Context, v *Result, removable map[uint32]bool,
 ) (notes []problem.Problem, err error) {
@@ -58,15 +59,19 @@ func (s *Surveyor) keepAwaited(
 		if !v.lists(publication, t) {
 			publication += replication.InsertSuffix
 		}
-		if !removable[t.OID] || !s.isAwaited(v, t, publication) {
+		if !removable[t.OID] {
+			continue
+		}
+		renamed := s.lineage.IsStoppedByRename(t.OID) && !s.lineage.IsOrWasOutbox(t.OID)
+		if !renamed && !s.isAwaited(v, t, publication) {
 			continue
 		}
 		safe, err := s.allowsWrites(ctx, v, t, publication)
 		if err != nil {
 			return nil, err
 		}
-		if safe {
-			removable[t.OID] = false
+		removable[t.OID] = !safe
+		if safe && !renamed {
 			notes = append(notes, warnAbout("table-published-not-selected", t.String(),
 				"%s is published, but is not sent, because source.tables does not select it; "+
 					"reload the file that selects it, or run: %s",

@@ -9,7 +9,7 @@ import (
 
 func TestAFormerOutboxHasAWarningOnlyIfItIsSentAsATable(t *testing.T) {
 	for _, selected := range []bool{true, false} {
-		var s Surveyor
+		s := New(Options{})
 		s.o.Publications.Match = func(_, _ string) bool { return selected }
 		v := &Result{all: []replication.Table{{OID: 1, Schema: "public", Name: "outbox"}}}
 		v.in.Checkpoint.Members = map[string]checkpoint.Member{

@@ -128,11 +128,8 @@ func (v *Result) refuseUnknownOutboxes() error {
 // VerifyOutboxNames refuses an outbox table that was renamed to a name without an entry, unless another table has
 // taken its old name. It would leave the publication. known maps OIDs to their earlier names.
 //
-// The tables of a pattern come and go, so one of them only gets a warning if its marks show which rows are not sent.
+// The tables of a pattern come and go, so one of them is not refused if its marks show which rows are not sent.
 func (s *Surveyor) VerifyOutboxNames(v *Result, known map[uint32]string) error {
-	if s.configWarnings == nil {
-		s.configWarnings = map[uint32]problem.Problem{}
-	}
 	exists := map[string]bool{}
 	for _, t := range v.all {
 		exists[t.String()] = true
@@ -150,10 +147,7 @@ func (s *Surveyor) VerifyOutboxNames(v *Result, known map[uint32]string) error {
 		if !slices.Contains(s.o.Publications.Outbox, was) {
 			remedy = "add an outbox entry with table: %s and restart; nothing is lost or sent twice"
 			if s.o.After.Of(was) != outbox.Keep {
-				s.configWarnings[t.OID] = warnAbout("outbox-renamed",
-					t.String(), "outbox table %s was renamed to %s, which no entry "+
-						"matches: its new rows are not sent as events; if this is a mistake, rename it back", was, t)
-				continue
+				continue // see renameProblems
 			}
 		}
 		problems = append(problems, &checkpoint.Refusal{

@@ -35,6 +35,7 @@ func (s *Surveyor) removable(v *Result, p replication.Plan) (listed map[uint32]b
 		case publication == "":
 		case s.isOutbox(t):
 			listed[t.OID] = planned[t.OID] != ""
+		case s.lineage.IsStoppedByRename(t.OID): // see keepAwaited
 		case s.mayBecomeOutbox(v, t, publication, planned[t.OID] != ""):
 			listed[t.OID], unclaimed[t.OID] = false, true
 			warnings = append(warnings, warnAbout("outbox-published-without-entry",
@@ -72,10 +73,14 @@ func (s *Surveyor) mayBecomeOutbox(v *Result, t replication.Table, publication s
 	}
 	captured := s.capturedAs[t.OID] != "" || v.in.Checkpoint.Tables[t.OID].State != ""
 	for _, m := range v.in.Checkpoint.Members {
-		if m.OID == t.OID && memberstate.IsCaptured(m) {
-			if m.Outbox { // an older instance may have restarted, and the newer one could not publish the table again
-				return !t.Owned && s.otherFiles.atFirst[t.OID] == t.String() && s.filterOf(t) == ""
-			}
+		switch {
+		case m.OID != t.OID:
+		case memberstate.HasLeft(m): // a renamed table stays in its publication
+			servedAsTable := !m.Outbox && v.listingRows[listing{t.OID, publication}].served(m)
+			captured = captured || servedAsTable
+		case m.Outbox: // an older instance may have restarted, and the newer one could not publish the table again
+			return !t.Owned && s.otherFiles.atFirst[t.OID] == t.String() && s.filterOf(t) == ""
+		default:
 			captured = true
 		}
 	}

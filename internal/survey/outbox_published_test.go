@@ -14,7 +14,7 @@ func TestAPlanRemovesOnlyTheListingsThatItsSurveyHasSeen(t *testing.T) {
 		for _, publication := range seen {
 			v.hasColumnList[listing{1, publication}] = false
 		}
-		s := &Surveyor{o: Options{Publications: replication.PlanOptions{Publication: all}}}
+		s := New(Options{Publications: replication.PlanOptions{Publication: all}})
 		listed, _ := s.removable(v, replication.Plan{Publication: all, InsertPublication: inserts, All: v.all})
 		if want := seen[len(seen)-1] == inserts; listed[1] != want {
 			t.Errorf("a table that was seen in %v is removable: %t, want %t", seen, listed[1], want)

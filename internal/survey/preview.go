@@ -64,7 +64,7 @@ func (p Preview) Matches(e Entry) (names []string) {
 func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 	p := Preview{
 		SQL: map[string][]Statement{}, TableTopic: s.TableTopic, Columns: v.Columns, all: v.all,
-		Filters: map[uint32]string{}, Started: s.started(v), Warnings: v.columnWarnings(),
+		Filters: map[uint32]string{}, Started: s.started(v), Warnings: append(v.columnWarnings(), s.renameProblems()...),
 		Obstacles: map[string][]string{}, KnowsTopic: s.KnowsTopic,
 	}
 	safe := map[uint32]bool{}

@@ -347,7 +347,7 @@ func (s *Surveyor) Plan(ctx context.Context, v *Result) (p replication.Plan, war
 		v.unloggedPartitions(), setupWarnings("row-filter-outdated", v.filterWarnings()),
 		setupWarnings("shared-topic-truncates", s.sharedTopicWarnings(v)),
 		setupWarnings("topic-has-other-writer", s.writerWarnings(v)),
-		s.truncateWarnings(v), patterns, s.markWarnings)
+		s.truncateWarnings(v), patterns, s.markWarnings, s.renameProblems())
 	if s.o.Existing {
 		cover, err := replication.Cover(ctx, v.in.Conn, tables, o)
 		if err != nil {
@@ -390,6 +390,7 @@ func (s *Surveyor) configChanges(v *Result) (warnings []problem.Problem) {
 		isMember := member.OID == t.OID && memberstate.IsCaptured(member)
 		known := isMember || s.captured[t.String()] || cp.Tables[t.OID].State != ""
 		switch {
+		case s.lineage.IsStoppedByRename(t.OID): // see renameProblems
 		case s.configWarnings[t.OID].Text != "":
 			found[t.OID] = s.configWarnings[t.OID]
 		case known && !s.selects(t.Schema, t.Name) && s.lineage.IsOrWasOutbox(t.OID):

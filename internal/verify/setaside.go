@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -47,8 +48,8 @@ func (v *run) noteMarks(ctx context.Context, r *TableReport) error {
 	return err
 }
 
-// refuseUnpublished returns a refusal for each selected table that is not published. Call it right after prepare, so
-// that tables do not count that are created during the comparison.
+// refuseUnpublished returns a refusal for each selected table that is not published, and each that a rename has
+// stopped. Call it right after prepare, so that tables do not count that are created during the comparison.
 func (v *run) refuseUnpublished(ctx context.Context) (reports []TableReport, err error) {
 	cp, err := v.checkpoint(ctx)
 	if err != nil {
@@ -71,10 +72,17 @@ func (v *run) refuseUnpublished(ctx context.Context) (reports []TableReport, err
 				Remedy: "run walrelay check for the reason",
 			}
 		}
-		reports = append(reports,
-			TableReport{Table: name, Kind: KindTable, Refused: refusal.Error(), refusal: advise.Message(refusal)})
+		reports = append(reports, refusedTable(name, refusal))
+	}
+	for _, t := range v.lineage.StoppedByRename() {
+		p := survey.RenameProblem(t)
+		reports = append(reports, refusedTable(t.Table, &checkpoint.Refusal{What: p.Text, Remedy: p.Remedy}))
 	}
 	return reports, err
+}
+
+func refusedTable(name string, refusal error) TableReport {
+	return TableReport{Table: name, Kind: KindTable, Refused: refusal.Error(), refusal: advise.Message(refusal)}
 }
 
 // unpublished returns the selected tables that are published neither themselves nor through all their partitions. One

@@ -61,7 +61,6 @@ var classes = map[Class][]ID{
 		"outbox-partition-key-may-change",
 		"outbox-pattern-skips-rows",
 		"outbox-published-without-entry",
-		"outbox-renamed",
 		"outbox-rows-rewritten",
 		"outbox-twin-without-entry",
 		"outbox-unfinished",

@@ -14,8 +14,10 @@ import (
 // Problem is one thing that is wrong, or that may become so.
 type Problem struct {
 	Code Code `json:"code"`
-	// Warning is set if it does not make the connector unready.
+	// Warning is set if it does not make the status fail.
 	Warning bool `json:"warning,omitempty"`
+	// KeepsReady is set if it is no warning, but does not make the connector unready either.
+	KeepsReady bool `json:"-"`
 	// Harmless is set for a warning of the code Setup that describes a choice. Any other one raises a ticket.
 	Harmless bool `json:"harmless,omitempty"`
 	// Tables are the tables or topics that it concerns. Text and Remedy speak of the first.
@@ -76,7 +78,7 @@ func (p Problem) String() string {
 
 // Report is the part of a status that says what needs attention: when streaming, when polling and offline.
 type Report struct {
-	// Problems make the connector unready.
+	// Problems make the status fail. Most of them also make the connector unready; see Unready.
 	Problems []string `json:"problems,omitempty"`
 	// Warnings describe, for example, what the configuration omits on purpose, such as updates of tables without a
 	// replica identity. They do not make the connector unready.
@@ -86,6 +88,13 @@ type Report struct {
 	Details []Problem `json:"details,omitempty"`
 	// Notes are the risks that need no action now: common ones, and those that the file accepts. No other field has them.
 	Notes []Problem `json:"notes,omitempty"`
+
+	keepReady []string // a part of Problems
+}
+
+// Unready returns the Problems that make the connector unready.
+func (r Report) Unready() []string {
+	return slices.DeleteFunc(slices.Clone(r.Problems), func(text string) bool { return slices.Contains(r.keepReady, text) })
 }
 
 // NewReport returns the report of list. onlyDetails get no sentence, because the status has other fields for them.
@@ -100,6 +109,7 @@ func NewReport(list []Problem, onlyDetails ...Problem) Report {
 	}
 	r := Report{Details: Summarize(slices.Concat(rest, onlyDetails)), Notes: Summarize(notes)}
 	r.Problems, r.Warnings = Texts(rest)
+	r.keepReady, _ = Texts(slices.DeleteFunc(rest, func(p Problem) bool { return !p.KeepsReady }))
 	return r
 }
 

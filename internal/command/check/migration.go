@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -89,7 +90,11 @@ func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k
 			t.checkTopics(ctx, k)
 		}
 		if t.found.Count(Problem) == 0 && !t.inexact {
-			t.add("migration-passes", OK, "the migration does not stop the capture of any table; it was rolled back")
+			tables := "any table"
+			if slices.ContainsFunc(t.found, func(f Finding) bool { return f.ID == "migration-removes-table" }) {
+				tables = "any other table"
+			}
+			t.add("migration-passes", OK, "the migration does not stop the capture of %s; it was rolled back", tables)
 		}
 	}
 	return t.found

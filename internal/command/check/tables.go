@@ -103,6 +103,9 @@ func (s *section) addPreview(p survey.Preview) {
 		if !slices.ContainsFunc(s.found, func(f Finding) bool { return f.statement() == w.Text }) {
 			f := s.add(cmp.Or(w.ID, "setup-warning"), Warning, "%s", w.Text)
 			f.subject, f.kind, f.Remedy = w.Table(), w.Kind, w.Remedy
+			if !w.Warning && s.area == areaMigration { // once it has happened, it prevents no start or reload
+				f.Status = Problem
+			}
 		}
 	}
 	for _, c := range p.Identities {

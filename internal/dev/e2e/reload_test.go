@@ -157,7 +157,7 @@ func TestAnInstanceIsNotReadyUntilAReloadHasHiddenTheColumns(t *testing.T) {
 	hiding := s.file("tables: [public.orders]", "columns: {'public.*': {exclude: ['no*']}}")
 	s.hangUp(s.file("tables: [public.orders]", "columns: {public.orders: {exclude: [ntoe]}}"), logmsg.ReloadRejected)
 	s.contains(s.get("/status"), `"last_reload"`, `"rejected"`, "ntoe", exposed)
-	s.contains(s.get("/readyz"), `"ready":false`, "ntoe")
+	s.contains(s.get("/readyz"), `"ready":false`, exposed)
 	s.hangUp(strings.Replace(hiding, "create: false", "create: false, routes: [{match: 'public.orders', topic: missing}]", 1),
 		logmsg.ReloadRejected)
 	s.contains(s.get("/status"), exposed, "topic missing")

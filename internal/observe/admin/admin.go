@@ -25,8 +25,10 @@ type Options struct {
 	Status   func() any   // encoded as JSON by /status
 	Healthy  func() error // nil while the process can recover by itself; otherwise /healthz is 503
 	// Ready returns the instance's role, and an error if it is not ready. /readyz is then 503.
-	Ready  func() (role string, err error)
-	Logger zerolog.Logger
+	Ready func() (role string, err error)
+	// Problems, if not nil, counts the problems of Status. A ready instance can have some.
+	Problems func() int
+	Logger   zerolog.Logger
 
 	// Profiles serves Go's profiles, behind the token.
 	Profiles bool

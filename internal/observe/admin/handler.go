@@ -68,6 +68,8 @@ func writeStatus(w http.ResponseWriter, o Options) {
 type readiness struct {
 	Ready bool   `json:"ready"`
 	Role  string `json:"role,omitempty"`
+	// Problems lets walrelay status fail without the token.
+	Problems int `json:"problems,omitempty"`
 	// Reason is omitted if a token is set, as in writeHealth.
 	Reason string `json:"reason,omitempty"`
 }
@@ -81,6 +83,9 @@ func writeReady(w http.ResponseWriter, o Options, role string) {
 	answer, code := readiness{Ready: err == nil, Role: has}, http.StatusOK
 	if err != nil {
 		code = http.StatusServiceUnavailable
+	}
+	if o.Problems != nil {
+		answer.Problems = o.Problems()
 	}
 	if err != nil && o.Token.IsZero() {
 		answer.Reason = err.Error()

@@ -16,7 +16,8 @@ type resumed struct {
 	first   bool // no table was captured yet
 	unknown bool // the release that wrote it did not record the captured tables
 	// lost holds the tables whose entry is no longer in the configuration, or no longer hides one of their columns.
-	lost map[uint32]checkpoint.Doubt
+	lost  map[uint32]checkpoint.Doubt
+	names map[uint32]memberNames
 }
 
 func newResumed(rules Rules, cp checkpoint.Checkpoint) *resumed {
@@ -24,6 +25,7 @@ func newResumed(rules Rules, cp checkpoint.Checkpoint) *resumed {
 		first:   len(cp.Members) == 0 && cp.LastPoll.LSN == 0 && len(cp.Tables) == 0,
 		unknown: !cp.IsZero() && cp.Bindings == nil && len(cp.Members) == 0,
 		lost:    map[uint32]checkpoint.Doubt{},
+		names:   rules.memberNames(cp.Members),
 	}
 	b := cp.Bindings.Clone()
 	for oid, entry := range b.Filtered {

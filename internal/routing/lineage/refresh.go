@@ -90,6 +90,7 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 		f.roots = t.findRoots(f)
 		t.rules.Families.publish(f)
 	}
+	t.followRenames(f, old, c)
 	return f
 }
 

@@ -176,7 +176,7 @@ func hasOwnHistory(t checkpoint.BoundTable) bool {
 	protected := t.Excluded || t.Filter != ""
 	doubted := t.Waited || waits(t)
 	hasStoredColumns := t.Columns != "" // by which its copies are known after a DROP
-	return protected || doubted || hasStoredColumns
+	return protected || doubted || hasStoredColumns || t.RenamedFrom != ""
 }
 
 // dependsOnAncestor reports whether a rule of an ancestor applies to a table. retired holds the tables of
