@@ -1,6 +1,9 @@
 package checkpoint
 
-import "time"
+import (
+	"maps"
+	"time"
+)
 
 // Checkpoint is the state that a restart resumes from. It is written only inside
 // the Kafka transaction that delivers the records before it (DESIGN, invariant 2).
@@ -8,10 +11,14 @@ type Checkpoint struct {
 	Position     Position
 	Source       Source
 	Publications []Publication
-	// Partitions is the partition count of each topic when it was first written to. A different count moves keys
-	// between partitions. It is stored in the state record. The producer keeps it in its Log, so only Load sets
-	// this field.
+	// Partitions is the partition count of each topic when it was last written to. It is stored in the state record.
+	// The producer keeps it in its Log, so only Load sets this field.
 	Partitions map[string]int32
+	// KeyPartitions is the count among which a topic's keys are divided, if that differs from Partitions. It is the
+	// earlier count of a topic that has got more partitions. Like Partitions, only Load sets it. See KeyCounts.
+	KeyPartitions map[string]int32
+	// NewKeyPartitions holds the counts that apply from this delivery on, by an operator's decision. Load leaves it nil.
+	NewKeyPartitions map[string]int32
 	// Producers holds the Kafka producer ids with which the connector has committed, oldest first. They show which
 	// records are its own. Like Partitions, only Load sets it.
 	Producers []int64
@@ -95,3 +102,11 @@ type Publication struct {
 
 // IsZero reports whether c is the checkpoint before the first one.
 func (c Checkpoint) IsZero() bool { return c.Position.IsZero() && c.Source == Source{} }
+
+// KeyCounts returns, for each topic that was written to, among how many partitions its keys are divided.
+func (c Checkpoint) KeyCounts() map[string]int32 {
+	counts := make(map[string]int32, len(c.Partitions))
+	maps.Copy(counts, c.Partitions)
+	maps.Copy(counts, c.KeyPartitions)
+	return counts
+}

@@ -120,23 +120,25 @@ func appendReplay(dst []byte, r Replay) []byte {
 	return append(dst, '}')
 }
 
-// EncodeState appends the state record of c to dst: its Partitions, Tables, Trees, Members, Schemas, Bindings,
-// Producers and Postponed.
+// EncodeState appends the state record of c to dst: its Partitions, KeyPartitions, Tables, Trees, Members, Schemas,
+// Bindings, Producers and Postponed.
 func EncodeState(dst []byte, c *Checkpoint) []byte {
 	tables := make(map[uint32]*TableDelta, len(c.Tables))
 	for oid, p := range c.Tables {
 		tables[oid] = &TableDelta{TableProgress: p}
 	}
-	return encodeState(dst, c.Partitions, tables, c.Trees, c.Members, c.Schemas, c.Bindings, c.Producers, c.Postponed)
+	return encodeState(dst, c.Partitions, c.KeyPartitions, tables, c.Trees, c.Members, c.Schemas, c.Bindings,
+		c.Producers, c.Postponed)
 }
 
 // encodeState expects tables with the complete Again list.
 func encodeState(
-	dst []byte, partitions map[string]int32, tables map[uint32]*TableDelta, trees map[uint32]Tree,
+	dst []byte, partitions, keyPartitions map[string]int32, tables map[uint32]*TableDelta, trees map[uint32]Tree,
 	members map[string]Member, schemas Schemas, bindings *Bindings, producers []int64, postponed []Postponed,
 ) []byte {
 	dst = beginRecord(dst, formatVersion)
 	dst = appendMap(appendName(dst, "partitions"), partitions, appendString, appendNumber)
+	dst = optionalMap(dst, "key_partitions", keyPartitions, appendString, appendNumber)
 	dst = optionalMap(dst, "tables", tables, appendOID, appendTable)
 	dst = optionalMap(dst, "trees", trees, appendOID, appendTree)
 	dst = optionalMap(dst, "members", members, appendString, appendMember)
@@ -218,6 +220,7 @@ type replayRecord struct {
 type stateRecord struct {
 	Version    string                   `json:"version"`
 	Partitions map[string]*int32        `json:"partitions"`
+	KeyCounts  map[string]*int32        `json:"key_partitions"`
 	Tables     map[string]*tableRecord  `json:"tables"`
 	Trees      treeRecords              `json:"trees"`
 	Members    map[string]*memberRecord `json:"members"`
@@ -317,6 +320,12 @@ func DecodeState(data []byte, c *Checkpoint) error {
 	if err != nil {
 		return damaged(KeyState, err)
 	}
+	var keyCounts map[string]int32
+	if len(r.KeyCounts) > 0 {
+		if keyCounts, err = counts(r.KeyCounts); err != nil {
+			return damaged(KeyState, err)
+		}
+	}
 	list, err := tablesOf(r.Tables, false)
 	if err != nil {
 		return damaged(KeyState, err)
@@ -347,6 +356,7 @@ func DecodeState(data []byte, c *Checkpoint) error {
 		r.Bindings = nil
 	}
 	c.Partitions, c.Tables, c.Trees, c.Members, c.Bindings = p, tables, trees, members, r.Bindings
+	c.KeyPartitions = keyCounts
 	c.Producers = append([]int64(nil), r.Producers...)
 	c.Postponed = append([]Postponed(nil), r.Postponed...)
 	if c.Schemas = nil; len(r.Schemas) > 0 {

@@ -369,7 +369,7 @@ func FuzzDecodeState(f *testing.F) {
 	f.Add([]byte(`{"version":"1.0","partitions":{"a":1,"b":2}}`))
 	f.Add([]byte(`{"version":"1.10","partitions":{},"x":[]}`))
 	_, _, delta := full()
-	f.Add(encodeState(nil, delta.Partitions, map[uint32]*TableDelta{1: {TableProgress: delta.Tables[16384].TableProgress}}, map[uint32]Tree{1: {}, 16500: fullTrees()[16500]}, fullMembers(),
+	f.Add(encodeState(nil, delta.Partitions, map[string]int32{"a": 1}, map[uint32]*TableDelta{1: {TableProgress: delta.Tables[16384].TableProgress}}, map[uint32]Tree{1: {}, 16500: fullTrees()[16500]}, fullMembers(),
 		Schemas{"public.t": {{Name: "id", Type: "integer", Key: true}}}, fullBindings(), []int64{3, 7},
 		[]Postponed{{Topics: map[string]int32{"t": 1}, Outcome: "abort", Producer: 7}}))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -49,6 +49,7 @@ type Record struct {
 // A Log is not safe for concurrent use.
 type Log struct {
 	counts       map[string]int32 // every topic, as the caller set it
+	keyCounts    map[string]int32 // see Checkpoint.KeyPartitions
 	tables       tableLog
 	trees        valueLog[uint32, Tree]
 	members      valueLog[string, Member]
@@ -56,7 +57,7 @@ type Log struct {
 	bindings     *Bindings // committed
 	producers    []int64
 	postponed    []Postponed
-	stateChanged bool     // producers or postponed differ from the committed state record
+	stateChanged bool     // keyCounts, producers or postponed differ from the committed state record
 	delta        Delta    // since the committed state record, including the current transaction
 	stateOffset  int64    // of the committed state record; StateInSameTxn: none yet
 	stateBytes   int      // its size
@@ -87,6 +88,7 @@ type Log struct {
 func NewLog(last Checkpoint) *Log {
 	l := &Log{
 		counts:      maps.Clone(last.Partitions),
+		keyCounts:   map[string]int32{},
 		tables:      newTableLog(last.Tables),
 		trees:       newValueLog(last.Trees, setTree),
 		members:     newValueLog(last.Members, setMember),
@@ -103,6 +105,7 @@ func NewLog(last Checkpoint) *Log {
 	}
 	l.delta = Delta{Partitions: make(map[string]int32), Tables: make(map[uint32]*TableDelta),
 		Trees: make(map[uint32]Tree), Members: make(map[string]Member), Schemas: Schemas{}}
+	maps.Copy(l.keyCounts, last.KeyPartitions)
 	if l.counts == nil {
 		l.counts = make(map[string]int32)
 	}
@@ -119,6 +122,17 @@ func (l *Log) SetPartitions(topic string, count int32) (old int32) {
 	l.counts[topic] = count
 	l.delta.Partitions[topic] = count
 	return old
+}
+
+// SetKeyPartitions records among how many partitions a topic's keys are divided. Call it after each SetPartitions.
+func (l *Log) SetKeyPartitions(topic string, count int32) {
+	old := l.keyCounts[topic]
+	if count == l.counts[topic] {
+		delete(l.keyCounts, topic)
+	} else {
+		l.keyCounts[topic] = count
+	}
+	l.stateChanged = l.stateChanged || l.keyCounts[topic] != old
 }
 
 // maxProducers limits Checkpoint.Producers. With transaction version 2, an id lasts for 32,767 transactions.
@@ -165,8 +179,8 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 	if l.sentState {
 		l.sentDelta = maps.Clone(l.delta.Partitions)
 		members := l.members.whole()
-		l.state = encodeState(make([]byte, 0, tableBytes*len(members)), l.counts, l.tables.whole(), l.trees.whole(),
-			members, l.schemas.whole(), l.sentBindings, l.producers, l.postponed)
+		l.state = encodeState(make([]byte, 0, tableBytes*len(members)), l.counts, l.keyCounts, l.tables.whole(),
+			l.trees.whole(), members, l.schemas.whole(), l.sentBindings, l.producers, l.postponed)
 		l.position, l.deltaBytes = encodePosition(l.position[:0], c, StateInSameTxn, nil)
 		l.records = append(l.records, Record{Key: l.keys[0], Value: l.state})
 	}

@@ -64,9 +64,9 @@ func (r *Record) Partitions(key []byte) (first, end int32) {
 	case placeAt:
 		return r.partition, r.partition + 1
 	case placeByHash:
-		first = r.partition % r.topic.Partitions
+		first = r.partition % r.topic.keyPartitions()
 		return first, first + 1
 	}
-	first = Partition(key, r.topic.Partitions)
+	first = Partition(key, r.topic.keyPartitions())
 	return first, first + 1
 }

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -12,6 +13,10 @@ type Topic struct {
 	Partitions      int32 // for the delivering goroutine only
 	Compacted       bool  // cleanup.policy includes compact, so Kafka rejects null keys
 	MaxMessageBytes int32 // largest record batch that Kafka accepts, after compression
+
+	// KeyPartitions, if not 0, keeps the records that are placed by a hash in that many of the first partitions. It is for
+	// the delivering goroutine only.
+	KeyPartitions int32
 
 	// count is a copy of Partitions for the routing goroutine.
 	count atomic.Int32
@@ -29,6 +34,11 @@ func (t *Topic) partitions() int32 {
 		return n
 	}
 	return t.Partitions // SetPartitions was never called
+}
+
+// keyPartitions returns the count that a hash is divided by.
+func (t *Topic) keyPartitions() int32 {
+	return min(cmp.Or(t.KeyPartitions, t.Partitions), t.Partitions)
 }
 
 // Ordered reports whether all records of the topic have one order, because it has one partition.

@@ -82,7 +82,7 @@ func (c *controls) dismissNamed(r checkpoint.Request, now time.Time) (applied bo
 	if tablestate.StoredLosses(c.gaps.state.Losses).NamedBy(r) {
 		applied = c.gaps.endLosses()
 	}
-	if c.gaps.endIncidents(func(i gapstate.Incident) bool { return tablestate.StoredIncident(i).NamedBy(r) }) {
+	if c.gaps.dismissIncidents(func(i gapstate.Incident) bool { return tablestate.StoredIncident(i).NamedBy(r) }) {
 		applied = true
 		c.o.Logger.Warn().Str("request", r.ID).Strs("tables", r.Tables).Msg(logmsg.StaleDismissed)
 	}

@@ -356,6 +356,7 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	g.proofs.Store(g.detector.View())
 	g.gaps.advance(cp.Position.LSN)
 	g.bindings.checkpoint(cp)
+	cp.NewKeyPartitions, g.gaps.keyPartitions = g.gaps.keyPartitions, nil
 	g.Rows.endBatch()
 	g.sending = cp.Position
 	// The limit belongs to this progress. A finished table needs no changes to be sent again, but a restart needs them

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -25,6 +26,8 @@ type gaps struct {
 	caughtUpAt checkpoint.LSN
 	sending    int // how many of the pending incidents the last checkpoint has
 	added      int // how many of them state has
+	// keyPartitions is the next checkpoint's NewKeyPartitions.
+	keyPartitions map[string]int32
 }
 
 // Gaps returns what the last session has known about recoveries. The caller must not use its maps.
@@ -83,6 +86,20 @@ func (g *gaps) endIncidents(isOver func(gapstate.Incident) bool) bool {
 	}
 	g.state.Incidents, g.changed = slices.DeleteFunc(slices.Clone(g.state.Incidents), isOver), true
 	return true
+}
+
+// dismissIncidents is endIncidents for an operator's decision, which also starts to use added partitions.
+func (g *gaps) dismissIncidents(isNamed func(gapstate.Incident) bool) bool {
+	for _, i := range g.state.Incidents {
+		if !isNamed(i) {
+			continue
+		}
+		if g.keyPartitions == nil {
+			g.keyPartitions = map[string]int32{}
+		}
+		maps.Copy(g.keyPartitions, i.KeyPartitions)
+	}
+	return g.endIncidents(isNamed)
 }
 
 // delivered records that the last checkpoint is committed.

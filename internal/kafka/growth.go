@@ -1,54 +1,95 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"math"
+	"maps"
 
-	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/walrelay/walrelay/router"
 )
 
-// EventGrowthRemedy never advises a new topic, as for a table: events cannot be read again.
-const EventGrowthRemedy = "keep the topic; check that the consumers have handled the events around this change, and " +
-	"rewind each group with auto.offset.reset=latest to the start of the new partitions"
+// This file keeps keys in their partitions when somebody adds partitions to a topic. See DESIGN.md, "Added partitions".
 
-// EventRisk says what the growth means for a topic of events.
-func (g Growth) EventRisk() string {
-	return fmt.Sprintf("topic %s has grown from %d to %d partitions, so keys have moved: a consumer can get newer "+
-		"events of a key before older ones, or skip the first events of a new partition", g.Topic, g.Old, g.New)
+// SetKeyPartitions records, by topic, among how many partitions the keys are divided. Any goroutine may call it.
+func (c *Topics) SetKeyPartitions(counts map[string]int32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.Copy(c.keyPartitions, counts)
 }
 
-// handleCountChange is for the first batch after the partition count of t has changed from old.
-func (p *Producer) handleCountChange(
-	ctx context.Context, b *router.Batch, cp *checkpoint.Checkpoint, t *router.Topic, old int32,
-) error {
-	p.o.Logger.Warn().Str("topic", t.Name).Int32("partitions_before", old).Int32("partitions", t.Partitions).
-		Msg(logmsg.PartitionCountChangedWithHint)
-	if p.o.OnGrowth == nil || old > t.Partitions || !movesKeys(b, t) {
-		return nil
-	}
-	if p.catalog.IsEmpty(ctx, t.Name) {
-		return nil
-	}
-	return p.o.OnGrowth(Growth{t.Name, old, t.Partitions}, cp)
+// KeyPartitions returns among how many partitions a topic's keys are divided. Without a recorded count, those are the
+// ones that Ensure has found. It returns 0 for an unknown topic. Any goroutine may call it.
+func (c *Topics) KeyPartitions(name string) int32 {
+	added, _ := c.Added(name)
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return cmp.Or(c.keyPartitions[name], added.Partitions)
 }
 
-// movesKeys reports whether the partition of any record of b for t depends on the number of partitions. That of a
-// record without a key does not, nor one that an event names. Only the delivering goroutine may call it.
-func movesKeys(b *router.Batch, t *router.Topic) bool {
-	actual := t.Partitions
-	defer func() { t.Partitions = actual }()
-	endWith := func(partitions int32, r *router.Record) int32 {
-		t.Partitions = partitions
-		_, end := r.Partitions(b.Key(r))
-		return end
+// placeKeys sets t.KeyPartitions for the next batch. Only the delivering goroutine may call it.
+//
+// Before a session's first record, a topic may have replaced the one that the count belongs to. It then gets its own
+// count, if it has fewer partitions or has never had a record. The latter needs stores, which means that the other
+// senders learn of that decision.
+func (c *Topics) placeKeys(ctx context.Context, t *router.Topic, stores bool) error {
+	n := c.KeyPartitions(t.Name)
+	if t.KeyPartitions != 0 {
+		t.KeyPartitions = n
+		return nil
 	}
-	for i := range b.Prefix() {
-		if r := &b.Prefix()[i]; r.Topic() == t && !r.Dead() && endWith(1, r) != endWith(math.MaxInt32, r) {
-			return true
+	if n < t.Partitions && stores {
+		inUse, err := c.HasHadRecords(ctx, t.Name, t.Partitions)
+		if err != nil {
+			return err
+		}
+		if !inUse {
+			n = t.Partitions
 		}
 	}
-	return false
+	t.KeyPartitions = min(n, t.Partitions)
+	c.SetKeyPartitions(map[string]int32{t.Name: t.KeyPartitions})
+	return nil
+}
+
+// errHasRecord ends a read at its first record.
+var errHasRecord = errors.New("the partition has a record")
+
+// HasHadRecords reports whether a consumer can have got a record of a topic, or can still get one. Unlike IsEmpty, it
+// ignores aborted records, which a kill during a new topic's first delivery leaves. They count if the topic may not be
+// read. Any goroutine may call it.
+func (c *Topics) HasHadRecords(ctx context.Context, name string, partitions int32) (bool, error) {
+	var all []topicPartition
+	for p := range partitions {
+		all = append(all, topicPartition{name, p})
+	}
+	heads, headsErr := listOffsets(ctx, c.cl, all, earliest, readCommitted)
+	ends, endsErr := listOffsets(ctx, c.cl, all, latest, readUncommitted)
+	stable, stableErr := listOffsets(ctx, c.cl, all, latest, readCommitted)
+	failed := errors.Join(headsErr, endsErr, stableErr)
+	stopAtRecord := func(records []*kgo.Record) error {
+		if len(records) > 0 {
+			return errHasRecord
+		}
+		return nil
+	}
+	for _, tp := range all {
+		until, isKnown := stable[tp]
+		isOpen := isKnown && until < ends[tp]
+		if heads[tp] > 0 || isOpen {
+			return true, nil
+		}
+		err := NewPartitionReader(c.cl, name, tp.partition, fetchBytes).Read(ctx, 0, until, stopAtRecord)
+		if errors.Is(err, errHasRecord) || TopicDenied(err) {
+			return true, nil
+		}
+		failed = cmp.Or(failed, err)
+	}
+	if failed != nil {
+		return false, fmt.Errorf("look for a record in topic %s, which has got more partitions: %w", name, failed)
+	}
+	return false, nil
 }

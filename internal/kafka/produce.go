@@ -37,32 +37,36 @@ func (p *Producer) refreshTopics(ctx context.Context, b *router.Batch, cp *check
 		return fmt.Errorf("refresh partition counts: %w", err)
 	}
 	for _, g := range grown {
-		if err := p.awaitPartition(ctx, g.Topic, g.New-1); err != nil {
+		if err := awaitPartition(ctx, p.client, g.Topic, g.New-1); err != nil {
 			return err
 		}
 	}
+	p.catalog.SetKeyPartitions(cp.NewKeyPartitions)
+	for topic, n := range cp.NewKeyPartitions {
+		p.log.SetKeyPartitions(topic, n)
+	}
 	for t := range p.topics {
-		if old := p.log.SetPartitions(t.Name, t.Partitions); old != 0 && old != t.Partitions {
-			if err := p.handleCountChange(ctx, b, cp, t, old); err != nil {
-				return err
-			}
+		if err := p.catalog.placeKeys(ctx, t, cp.Replay == nil); err != nil { // no connector reads a replay's checkpoint
+			return err
 		}
+		p.log.SetPartitions(t.Name, t.Partitions)
+		p.log.SetKeyPartitions(t.Name, t.KeyPartitions)
 	}
 	return nil
 }
 
-// awaitPartition waits until the producer's client has metadata for a new partition.
-func (p *Producer) awaitPartition(ctx context.Context, topic string, partition int32) error {
+// awaitPartition waits until a producer's client has metadata for a new partition.
+func awaitPartition(ctx context.Context, client *kgo.Client, topic string, partition int32) error {
 	for known := false; ; {
 		// The client has not used this topic yet. It loads all partitions with the first record.
-		if leader, _, _ := p.client.PartitionLeader(topic, 0); leader == -1 && !known {
+		if leader, _, _ := client.PartitionLeader(topic, 0); leader == -1 && !known {
 			return nil
 		}
 		known = true
-		if leader, _, _ := p.client.PartitionLeader(topic, partition); leader != -1 {
+		if leader, _, _ := client.PartitionLeader(topic, partition); leader != -1 {
 			return nil
 		}
-		p.client.ForceMetadataRefresh()
+		client.ForceMetadataRefresh()
 		if err := connect.Sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}

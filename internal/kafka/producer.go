@@ -39,9 +39,6 @@ type ProducerOptions struct {
 	MaxRecords         int // per batch
 	Logger             zerolog.Logger
 	OnDelivery         DeliveryHook
-	// OnGrowth, if not nil, is called if added partitions move the keys of a topic that has records. It may change
-	// the checkpoint, which is the first with the new count. A Publisher passes nil.
-	OnGrowth func(Growth, *checkpoint.Checkpoint) error
 	// OnUnchecked, if not nil, is called if a split cannot be ruled out after an election.
 	OnUnchecked func(question, cause string)
 }
@@ -115,7 +112,10 @@ func (p *Producer) Close() {
 }
 
 // Resume sets the checkpoint that deliveries continue from.
-func (p *Producer) Resume(cp checkpoint.Checkpoint) { p.log = checkpoint.NewLog(cp) }
+func (p *Producer) Resume(cp checkpoint.Checkpoint) {
+	p.log = checkpoint.NewLog(cp)
+	p.catalog.SetKeyPartitions(cp.KeyCounts())
+}
 
 // produceResults collects the results of the records of one transaction.
 type produceResults struct {

@@ -377,47 +377,105 @@ func TestNullAndEmptyArriveAsSuch(t *testing.T) {
 	}
 }
 
-// The partition count grows between two batches.
-func TestPartitionCountGrows(t *testing.T) {
+// growTopic adds partitions, and waits until the broker shows them.
+func (s *shop) growTopic(topic string, partitions int) {
+	s.t.Helper()
+	admin := kadm.NewClient(s.admin)
+	if _, err := admin.UpdatePartitions(s.context(), partitions, topic); err != nil {
+		s.t.Fatal(err)
+	}
+	harness.WaitFor(s.t, "the new partitions", harness.DefaultTimeout, func() (bool, error) {
+		topics, err := admin.ListTopics(s.context(), topic)
+		return len(topics[topic].Partitions) == partitions, err
+	})
+}
+
+// restart is start with nothing cached.
+func (s *shop) restart() (*Producer, checkpoint.Checkpoint) {
+	s.catalog = NewTopics(s.admin)
+	s.router = mustRouter(s.t, s.options, s.catalog)
+	return s.start()
+}
+
+// The key 1 is in partition 0 of 4, and in partition 4 of 8.
+func TestKeysStayInTheirPartitionsUntilAnOperatorDecides(t *testing.T) {
 	s := newShop(t, harness.Kafka(t))
-	s.kafka.CreateTopic(t, s.topic("t"), 4)
+	topic, rel := s.topic("t"), testTable(t)
+	s.kafka.CreateTopic(t, topic, 4)
 	var ahead atomic.Int64
 	s.catalog.now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	p, _ := s.start()
-	rel := testTable(t)
-	s.deliver(p, s.batch(ids(rel, "1", "2", "-1")...))
-
-	admin := kadm.NewClient(s.admin)
-	if _, err := admin.UpdatePartitions(s.context(), 8, s.topic("t")); err != nil {
-		t.Fatal(err)
-	}
-	harness.WaitFor(t, "8 partitions", harness.DefaultTimeout, func() (bool, error) {
-		topics, err := admin.ListTopics(s.context(), s.topic("t"))
-		return len(topics[s.topic("t")].Partitions) == 8, err
-	})
+	s.deliver(p, s.batch(ids(rel, "1")...))
+	s.growTopic(topic, 8)
 	ahead.Store(int64(2 * refreshAge))
-	for range 2 {
-		s.deliver(p, s.batch(ids(rel, "1", "2", "-1")...))
-	}
-	got := map[string][]int32{}
-	for _, r := range s.kafka.WaitCommitted(t, s.topic("t"), 9) {
-		got[string(r.Key)] = append(got[string(r.Key)], r.Partition)
-	}
-	want := map[string][]int32{`{"id":1}`: {0, 4, 4}, `{"id":2}`: {0, 0, 0}, `{"id":-1}`: {3, 3, 3}}
-	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("partitions %v, want %v", got, want)
-	}
-	warned := func() int { return strings.Count(s.log.String(), `"level":"warn"`) }
-	if log := s.log.String(); warned() != 1 || !strings.Contains(log, `"topic":"`+s.topic("t")+`","partitions_before":4,"partitions":8`) {
-		t.Errorf("the log has not one warning of the growth:\n%s", log)
-	}
-	p, cp := s.start()
-	if n := cp.Partitions[s.topic("t")]; n != 8 {
-		t.Errorf("the checkpoint has %d partitions", n)
+	s.deliver(p, s.batch(ids(rel, "1")...))
+	p, cp := s.restart()
+	if cp.Partitions[topic] != 8 || cp.KeyPartitions[topic] != 4 {
+		t.Errorf("the checkpoint has the partitions %v, and keys in %v", cp.Partitions, cp.KeyPartitions)
 	}
 	s.deliver(p, s.batch(ids(rel, "1")...))
-	if warned() != 1 {
-		t.Errorf("a restart warns again:\n%s", s.log.String())
+
+	b := s.batch()
+	cp.Position, cp.NewKeyPartitions = b.Position(), map[string]int32{topic: 8}
+	if err := p.Deliver(s.context(), b, &cp); err != nil {
+		t.Fatal(err)
+	}
+	s.deliver(p, s.batch(ids(rel, "1")...))
+	p, _ = s.restart()
+	s.deliver(p, s.batch(ids(rel, "1")...))
+	s.wantPartitions(topic, 0, 0, 0, 4, 4)
+}
+
+func (s *shop) wantPartitions(topic string, want ...int32) {
+	s.t.Helper()
+	var got []int32
+	for _, r := range s.kafka.WaitCommitted(s.t, topic, len(want)) {
+		got = append(got, r.Partition)
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		s.t.Errorf("the records are in the partitions %v, want %v", got, want)
+	}
+}
+
+func TestANewTopicGetsItsOwnPartitionCount(t *testing.T) {
+	for name, tt := range map[string]struct {
+		stored          int32
+		aborted, beside bool
+		want            int32
+	}{
+		"more partitions":               {stored: 4, want: 4},
+		"only aborted records":          {stored: 4, aborted: true, want: 4},
+		"fewer partitions":              {stored: 16, want: 4},
+		"a sender beside the connector": {stored: 4, beside: true, want: 0}, // the connector would not learn of it
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newShop(t, harness.Kafka(t))
+			topic := s.topic("t")
+			s.kafka.CreateTopic(t, topic, 8)
+			if tt.aborted {
+				other := s.kafka.Client(t, kgo.TransactionalID(s.name+"-killed"))
+				err := errors.Join(other.BeginTransaction(), other.ProduceSync(s.context(), &kgo.Record{Topic: topic}).FirstErr(),
+					other.EndTransaction(s.context(), kgo.TryAbort))
+				if err != nil {
+					t.Fatal(err)
+				}
+				harness.WaitFor(t, "the abort's marker", harness.DefaultTimeout, func() (bool, error) {
+					had, err := s.catalog.HasHadRecords(s.context(), topic, 8)
+					return !had, err
+				})
+			}
+			p, cp := s.start()
+			cp.Partitions = map[string]int32{topic: tt.stored}
+			p.Resume(cp)
+			b := s.batch(ids(testTable(t), "1")...)
+			if cp.Position = b.Position(); tt.beside {
+				cp.Replay = &checkpoint.Replay{Asked: "recover"}
+			}
+			if err := p.Deliver(s.context(), b, &cp); err != nil {
+				t.Fatal(err)
+			}
+			s.wantPartitions(topic, tt.want)
+		})
 	}
 }
 

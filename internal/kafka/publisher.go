@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -97,7 +96,7 @@ func (p *Publisher) Publish(ctx context.Context, b *router.Batch) (acked []bool,
 	return acked, err
 }
 
-// refresh refreshes the batch's topics. It warns about added partitions, because they move keys.
+// refresh refreshes the batch's topics. It decides where their keys go.
 func (p *Publisher) refresh(ctx context.Context, b *router.Batch) error {
 	var names []string
 	seen := map[*router.Topic]bool{}
@@ -112,12 +111,12 @@ func (p *Publisher) refresh(ctx context.Context, b *router.Batch) error {
 		return fmt.Errorf("refresh partition counts: %w", err)
 	}
 	for _, g := range grown {
-		p.o.Logger.Warn().Str("topic", g.Topic).Int32("partitions_before", g.Old).Int32("partitions", g.New).
-			Msg(logmsg.PartitionCountChanged)
-		if p.o.OnGrowth == nil || !movesKeys(b, p.catalog.Lookup(g.Topic)) {
-			continue
+		if err := awaitPartition(ctx, p.client, g.Topic, g.New-1); err != nil {
+			return err
 		}
-		if err := p.o.OnGrowth(g, nil); err != nil {
+	}
+	for t := range seen {
+		if err := p.catalog.placeKeys(ctx, t, true); err != nil {
 			return err
 		}
 	}

@@ -101,7 +101,7 @@ func (s TopicSpec) override(topic string) (TopicSpec, bool) {
 	return o, ok
 }
 
-// Growth is a change of a topic's partition count. It moves keys and so breaks per-key order; callers must log it.
+// Growth is a change of a topic's partition count.
 type Growth struct {
 	Topic    string
 	Old, New int32
@@ -131,9 +131,10 @@ type Topics struct {
 
 	creator creator
 
-	mu        sync.RWMutex // guards the maps, not the topics
-	topics    map[string]*topicState
-	described map[string]*topicState // by Check, until Ensure adds them
+	mu            sync.RWMutex // guards the maps, not the topics
+	topics        map[string]*topicState
+	described     map[string]*topicState // by Check, until Ensure adds them
+	keyPartitions map[string]int32       // see SetKeyPartitions
 }
 
 // NewTopics returns an empty topic cache. The caller owns the client (see NewAdminClient).
@@ -141,7 +142,7 @@ func NewTopics(cl *kgo.Client) *Topics {
 	return &Topics{
 		cl: cl, brokers: &brokerWatch{admin: cl}, now: time.Now, requestBytes: defaultRequestBytes,
 		checked: map[string]error{}, intact: map[string]string{},
-		topics: map[string]*topicState{}, described: map[string]*topicState{},
+		topics: map[string]*topicState{}, described: map[string]*topicState{}, keyPartitions: map[string]int32{},
 	}
 }
 

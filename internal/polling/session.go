@@ -139,7 +139,6 @@ func (s *session) open(ctx context.Context) (err error) {
 	s.batch = router.NewBatch(o.Limits)
 	producer := o.Producer
 	producer.Client = o.Kafka // it reports its trouble
-	producer.OnGrowth = s.reportGrowth
 	s.publisher, err = kafka.NewPublisher(producer, s.catalog, s.p.routerMetrics)
 	return err
 }

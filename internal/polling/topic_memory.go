@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -28,15 +29,18 @@ const (
 type usedTopic struct {
 	ID         string `json:"id"`
 	Partitions int32  `json:"partitions"`
+	// KeyPartitions is the count among which its keys are divided. Release 0.11.0 does not store it.
+	KeyPartitions int32 `json:"key_partitions"`
 }
 
 // topicMemory is what a checkpoint is to the watch of a connector that streams. It outlives a session. With a checkpoint
 // topic, it also outlives the process, and all instances share it. Only inbox is safe for concurrent use.
 type topicMemory struct {
-	inbox  gapstate.Inbox
-	state  gapstate.State   // only Topics, Facts and Incidents
-	counts map[string]int32 // the partitions of the topics in state.Topics
-	unsent map[string][]byte
+	inbox   gapstate.Inbox
+	state   gapstate.State   // only Topics, Facts and Incidents
+	counts  map[string]int32 // usedTopic.KeyPartitions of the topics in state.Topics
+	catalog *kafka.Topics    // of the session; nil before the first
+	unsent  map[string][]byte
 	// changed is set by each change, for the caller to clear.
 	changed bool
 }
@@ -46,6 +50,12 @@ func newTopicMemory() *topicMemory {
 		state:  gapstate.State{Topics: map[string]string{}, Facts: map[string]string{}},
 		counts: map[string]int32{}, unsent: map[string][]byte{},
 	}
+}
+
+// begin makes a session divide keys as the earlier ones have, and later as the other instances do.
+func (m *topicMemory) begin(catalog *kafka.Topics) {
+	m.catalog = catalog
+	catalog.SetKeyPartitions(m.counts)
 }
 
 // checkpoint returns m in the form that the watch loads.
@@ -79,7 +89,14 @@ func (m *topicMemory) applyItem(key string, value []byte) error {
 		if err := json.Unmarshal(value, &t); err != nil {
 			return err
 		}
-		m.state.Topics[name], m.counts[name] = t.ID, t.Partitions
+		m.state.Topics[name], m.counts[name] = t.ID, t.KeyPartitions
+		if t.KeyPartitions == 0 { // that release has used every partition that it has seen
+			m.counts[name] = max(t.Partitions, m.state.LastCount(name))
+			m.queueTopic(name)
+		}
+		if m.catalog != nil {
+			m.catalog.SetKeyPartitions(map[string]int32{name: m.counts[name]})
+		}
 	}
 	if !strings.HasPrefix(key, incidentItem) {
 		return nil
@@ -107,7 +124,7 @@ func (m *topicMemory) collect(catalog *kafka.Topics) {
 		}
 		m.queueFact(i.Fact.Key) // each incident about a topic has one
 		for n, now := range m.state.Incidents {
-			if n >= len(before) || len(now.Later) > len(before[n].Later) {
+			if n >= len(before) || !reflect.DeepEqual(now, before[n]) {
 				m.queueIncidents(now)
 			}
 		}
@@ -119,7 +136,10 @@ func (m *topicMemory) collect(catalog *kafka.Topics) {
 		// A new topic replaces the former one only after the watch has compared the two.
 		isReplaced := was != now.ID && m.state.Knows(gapstate.IDFact(now))
 		if !isKnown || isReplaced {
-			m.state.Topics[name], m.counts[name] = now.ID, now.Partitions
+			m.state.Topics[name] = now.ID
+		}
+		if count := catalog.KeyPartitions(name); !isKnown || isReplaced || count != m.counts[name] {
+			m.counts[name] = count
 			m.queueTopic(name)
 		}
 	}
@@ -130,7 +150,7 @@ func (m *topicMemory) queueFact(key string) {
 }
 
 func (m *topicMemory) queueTopic(name string) {
-	value, _ := json.Marshal(usedTopic{m.state.Topics[name], m.counts[name]}) // it always encodes
+	value, _ := json.Marshal(usedTopic{m.state.Topics[name], m.counts[name], m.counts[name]}) // it always encodes
 	m.unsent[topicItem+name], m.changed = value, true
 }
 
@@ -180,18 +200,39 @@ func StoredWarnings(ctx context.Context, spec connector.Spec) (list []tablestate
 	return list, err
 }
 
-// Dismiss ends warnings that StoredWarnings has returned. Running instances notice that at their next tick.
+// Dismiss ends warnings that StoredWarnings has returned. That starts to use added partitions. Running
+// instances notice both at their next tick.
 func Dismiss(ctx context.Context, spec connector.Spec, warnings []tablestate.Stored) error {
 	k, err := spec.OpenKafka(ctx)
 	if err != nil {
 		return err
 	}
 	defer k.Close()
+	items, _, err := k.Store.ReadWatched(ctx, 0)
+	if err != nil {
+		return err
+	}
+	m := newTopicMemory()
+	if err := m.apply(items); err != nil {
+		return err
+	}
 	tombstones := map[string][]byte{}
 	for _, w := range warnings {
 		tombstones[incidentKey(w.ID, w.Table)] = nil
 	}
+	for _, i := range m.state.Incidents {
+		if _, ends := tombstones[incidentKey(i.ID, i.Table)]; !ends {
+			continue
+		}
+		for topic, n := range i.KeyPartitions {
+			m.counts[topic] = n
+			m.queueTopic(topic)
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
+	if err := k.Store.WriteWatched(ctx, m.unsent); err != nil { // first, so that a kill leaves the warning
+		return err
+	}
 	return k.Store.WriteWatched(ctx, tombstones)
 }

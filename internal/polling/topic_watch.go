@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
@@ -51,6 +50,7 @@ func (s *session) startWatch(ctx context.Context) (w *topicWatch, err error) {
 	if w.store == nil {
 		roles.Checkpoint = ""
 	}
+	memory.begin(s.catalog)
 	memory.collect(s.catalog)
 	w.Watch, err = topicwatch.Start(ctx, topicwatch.Options{
 		Catalog: s.catalog, Roles: roles, Incidents: &memory.inbox, Events: s.events, Logger: s.log,
@@ -70,12 +70,6 @@ func (s *session) topicRoles() topicwatch.Roles {
 		Captured: func() map[string]int64 { return nil },
 		Resend:   func(entries []outbox.Options) (string, string) { return resendAdvice(tablesOf(entries, tables)) },
 	}
-}
-
-// reportGrowth is kafka.ProducerOptions.OnGrowth. Unlike the watch, the publisher knows whether a record's key has moved.
-func (s *session) reportGrowth(g kafka.Growth, _ *checkpoint.Checkpoint) error {
-	s.p.topics.inbox.Report(s.topicRoles().Grown(g, s.catalog.ID(g.Topic)))
-	return nil
 }
 
 // recall reads the stored memory. It reports a checkpoint topic that is not the one that the memory was written to.

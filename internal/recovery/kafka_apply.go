@@ -93,6 +93,7 @@ func (s *session) applyBeside(ctx context.Context) error {
 	cp := checkpoint.Checkpoint{
 		Position: checkpoint.Beginning(at), Source: s.DB.Source(), Replay: &checkpoint.Replay{From: at, To: at, Asked: "recover"},
 	}
+	s.kafka.Topics.SetKeyPartitions(s.Live.KeyCounts())
 	s.producer.Resume(cp)
 	accepted, err := s.sendAbsent(ctx, &cp)
 	if err != nil {

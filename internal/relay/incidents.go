@@ -1,8 +1,6 @@
 package relay
 
 import (
-	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -11,20 +9,6 @@ import (
 // This file words the incidents that a session notices. See gapstate.Incident.
 
 const verifyAll = "walrelay verify -c FILE"
-
-// storeGrowth is kafka.ProducerOptions.OnGrowth. It adds the incident to cp itself, because that checkpoint replaces
-// the earlier partition count. It runs in the deliverer's goroutine.
-func (s *session) storeGrowth(g kafka.Growth, cp *checkpoint.Checkpoint) error {
-	incident := s.topicRoles(cp.Members).Grown(g, s.catalog.ID(g.Topic))
-	state, err := gapstate.Of(*cp)
-	if err != nil {
-		return err
-	}
-	state.Add(incident)
-	cp.Bindings = state.Bind(cp.Bindings)
-	s.tables.Incidents.Report(incident) // for the later checkpoints
-	return nil
-}
 
 func sequenceIncident(f *outbox.SequenceFault) gapstate.Incident {
 	return gapstate.Incident{

@@ -169,7 +169,7 @@ func (s *session) closeStream(ctx context.Context) {
 func (s *session) fence(ctx context.Context) (err error) {
 	s.status.setPhase(phase.Fencing)
 	o := s.o.Producer
-	o.OnGrowth, o.OnUnchecked = s.storeGrowth, s.reportUnchecked
+	o.OnUnchecked = s.reportUnchecked
 	s.producer, err = kafka.NewProducer(o, s.catalog, s.kafkaMetrics)
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ func (s *session) sweepOptions(workers *sweep.Workers) sweep.Options {
 	}
 	o.Format.Router.Database, o.Topics = s.facts.Database.Name, fold.NewReader(s.admin, o.Limits.Memory)
 	o.Format.Router.OthersWrite = s.othersWrite()
-	o.Format.Producers = s.store.Producers
+	o.Format.Producers, o.Format.KeyPartitions = s.store.Producers, s.catalog.KeyPartitions
 	o.TopicIDs = s.catalog.CurrentIDs
 	if client, ok := s.o.Router.Encoding.Registry.(*registry.Client); ok {
 		o.Format.Decode = client.Decode

@@ -122,6 +122,7 @@ func (f *finder) homeOf(ctx context.Context, topic string, c *replication.Change
 	}
 	b.Advance(checkpoint.Position{}, true)
 	r := &b.Prefix()[0]
+	r.Topic().KeyPartitions = f.cp.KeyCounts()[topic]
 	id, _ := r.Partitions(b.Key(r))
 	return partitionID{topic, id}
 }

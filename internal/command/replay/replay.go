@@ -309,6 +309,7 @@ func (s *session) fence(
 		}
 	}
 	cp.Source = s.DB.Source()
+	s.catalog.SetKeyPartitions(s.Live.KeyCounts()) // for the live topics of outbox replay --in-place
 	s.producer.Resume(cp)
 	if s.o.Resume {
 		return cp, nil

@@ -13,25 +13,37 @@ import (
 
 const partitionsAdded problem.ID = "partitions-added"
 
-// Grown describes added partitions. The result has only a fact if they do no harm.
-func (r Roles) Grown(g kafka.Growth, id string) gapstate.Incident {
-	fact := gapstate.CountFact(kafka.Sighting{Name: g.Topic, ID: id, Partitions: g.New})
+// grown describes a topic whose keys stay in the first inUse of its partitions. The result has only a fact if that is of
+// no interest.
+func (r Roles) grown(now kafka.Sighting, inUse int32) gapstate.Incident {
 	i := gapstate.Incident{
-		ID: partitionsAdded, Table: g.Topic, Text: g.EventRisk(), Remedy: kafka.EventGrowthRemedy, Fact: fact,
+		ID: partitionsAdded, Table: now.Name, Fact: gapstate.KeptCountFact(now, inUse),
+		Text: fmt.Sprintf("topic %s has grown from %d to %d partitions; the new ones are unused, so that each key stays "+
+			"in its partition; another producer's keys do move, and a join by partition with a topic of %[3]d "+
+			"partitions misses records", now.Name, inUse, now.Partitions),
 	}
-	switch table := r.table(g.Topic); {
-	case r.isKeyless(table, g.Topic), slices.Contains(r.Router.Notices.Topics(), g.Topic):
-		return gapstate.Incident{Fact: fact}
-	case g.Topic == r.Checkpoint:
-		i.Text = fmt.Sprintf("checkpoint topic %s has grown to %d partitions; walrelay uses only the first", g.Topic, g.New)
-		i.Remedy = "keep the topic, because it holds the connector's position"
+	switch table := r.table(now.Name); {
+	case r.isKeyless(table, now.Name), slices.Contains(r.Router.Notices.Topics(), now.Name):
+		return gapstate.Incident{Fact: i.Fact}
 	case table != "":
-		i.Table, i.TopicID = table, cmp.Or(r.Members[table].Topic.ID, id)
-		i.Text = fmt.Sprintf("topic %s has grown from %d to %d partitions, so keys of %s have moved: "+
-			"a consumer can keep an older row, or a deleted one", g.Topic, g.Old, g.New, table)
-		i.Remedy = advise.RefillGrownTopic + "; or have the consumers order records by the header position"
+		i.Table, i.TopicID = table, cmp.Or(r.Members[table].Topic.ID, now.ID)
+		i.Remedy = "to use all partitions, " + advise.RefillGrownTopic + "; or leave the new ones unused"
+	default: // never advise a new topic: events cannot be read again
+		i.Text += "; once this warning is dismissed, keys move to all partitions"
+		i.KeyPartitions = map[string]int32{now.Name: now.Partitions}
+		i.Remedy = "keep the topic; stop walrelay, and let the consumers read the topic to its end; start walrelay " +
+			"after the next step"
 	}
 	return i
+}
+
+// checkpointGrown describes a checkpoint topic with more than one partition.
+func checkpointGrown(now kafka.Sighting) gapstate.Incident {
+	return gapstate.Incident{
+		ID: partitionsAdded, Table: now.Name, Fact: gapstate.CountFact(now),
+		Text:   fmt.Sprintf("checkpoint topic %s has grown to %d partitions; walrelay uses only the first", now.Name, now.Partitions),
+		Remedy: "keep the topic, because it holds the connector's position",
+	}
 }
 
 // Deleted describes a deleted topic that belongs to no table. now is what has its name. Nothing is sent unasked:

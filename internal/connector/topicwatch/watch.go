@@ -51,15 +51,15 @@ type Watch struct {
 
 	// state is a copy that has everything reported so far.
 	state gapstate.State
-	// lasting has the partition counts of the topics that no start refills: all but those of tables.
-	lasting map[string]int32
+	// lasting has the topics that no start refills: all but those of tables.
+	lasting map[string]bool
 	// adopting means that these topics were never watched, as after an upgrade or a move. Changes so far are no news.
 	adopting bool
 	seen     map[string]kafka.Sighting // the last one of each topic that has existed
 	missed   map[string]bool           // the last response has lacked the topic
 }
 
-// Load replaces what w knows with the partition counts and the gapstate.State of cp. Call it again, between two ticks,
+// Load replaces what w knows with the topics and the gapstate.State of cp. Call it again, between two ticks,
 // if other instances store them too.
 func (w *Watch) Load(cp checkpoint.Checkpoint) error {
 	state, err := gapstate.Of(cp)
@@ -69,20 +69,20 @@ func (w *Watch) Load(cp checkpoint.Checkpoint) error {
 	state.Add(w.incidents.Pending()...)
 	w.state = state
 	for _, name := range w.roles.common() {
-		if added, ok := w.catalog.Added(name); ok {
-			w.lasting[name] = cmp.Or(cp.Partitions[name], added.Partitions)
+		if _, ok := w.catalog.Added(name); ok {
+			w.lasting[name] = true
 		}
 	}
 	// The checkpoint also has former topics of tables, which an operator may well delete.
 	for _, name := range gapstate.EventTopics(cp, w.roles.Router) {
 		if w.roles.hasEvents(name, state.Topics[name] != "") {
-			w.lasting[name] = cp.Partitions[name]
+			w.lasting[name] = true
 		}
 	}
 	for _, name := range w.catalog.Names() {
 		added, _ := w.catalog.Added(name)
-		if _, lasts := w.lasting[name]; !lasts && cp.Partitions[name] > 0 {
-			w.seen[name] = kafka.Sighting{Name: name, ID: added.ID, Partitions: cp.Partitions[name]}
+		if !w.lasting[name] && cp.Partitions[name] > 0 {
+			w.seen[name] = kafka.Sighting{Name: name, ID: added.ID}
 		}
 	}
 	return nil
@@ -98,7 +98,7 @@ func (w *Watch) names() []string {
 func Start(ctx context.Context, o Options, cp checkpoint.Checkpoint) (*Watch, error) {
 	w := &Watch{
 		catalog: o.Catalog, roles: o.Roles, incidents: o.Incidents, events: o.Events, log: o.Logger,
-		lasting: map[string]int32{o.Roles.Checkpoint: 1}, adopting: true,
+		lasting: map[string]bool{o.Roles.Checkpoint: true}, adopting: true,
 		seen: map[string]kafka.Sighting{}, missed: map[string]bool{},
 	}
 	if err := w.Load(cp); err != nil {
@@ -194,17 +194,15 @@ func (w *Watch) isGone(now kafka.Sighting, id string) bool {
 func (w *Watch) compareTopic(ctx context.Context, now kafka.Sighting) (outdated error) {
 	name := now.Name
 	added, cached := w.catalog.Added(name)
-	was := cmp.Or(w.seen[name], kafka.Sighting{
-		ID: cmp.Or(w.state.LastID(name), added.ID), Partitions: cmp.Or(w.lasting[name], added.Partitions),
-	})
+	was := cmp.Or(w.seen[name], kafka.Sighting{ID: cmp.Or(w.state.LastID(name), added.ID)})
 	if name == w.roles.Checkpoint {
 		was.ID = now.ID // compare has judged that
 	}
 	gone := w.isGone(now, was.ID)
 	w.reportID(now, gone)
 	if !now.Missing() {
-		if now.Partitions > was.Partitions {
-			w.reportGrowth(ctx, was, now, w.adopting || gone)
+		if now.Partitions > was.Partitions || gone {
+			w.reportGrowth(ctx, now)
 		}
 		if !gone {
 			now.Partitions = max(now.Partitions, was.Partitions) // another broker may be behind
@@ -224,7 +222,7 @@ func (w *Watch) compareTopic(ctx context.Context, now kafka.Sighting) (outdated 
 
 // reportID stores the ID of a topic that no start refills, and reports its deletion.
 func (w *Watch) reportID(now kafka.Sighting, gone bool) {
-	_, lasts := w.lasting[now.Name]
+	lasts := w.lasting[now.Name]
 	isOther := gone || now.Missing()
 	isNews := gone && !w.state.Expects(now)
 	storesID := lasts || w.state.Expects(now) // or a topic that was once missing would never be news again
@@ -238,16 +236,26 @@ func (w *Watch) reportID(now kafka.Sighting, gone bool) {
 	}
 }
 
-// reportGrowth reports added partitions. isNew means that the earlier count is not that of this topic, or is no news.
-func (w *Watch) reportGrowth(ctx context.Context, was, now kafka.Sighting, isNew bool) {
-	adopted := gapstate.AdoptedCountFact(now)
-	if w.state.Knows(adopted) || w.state.Knows(gapstate.CountFact(now)) {
+// reportGrowth reports the partitions that get no keys.
+func (w *Watch) reportGrowth(ctx context.Context, now kafka.Sighting) {
+	if now.Name == w.roles.Checkpoint {
+		if now.Partitions > 1 && w.adopting {
+			w.report(gapstate.Incident{Fact: gapstate.CountFact(now)})
+		} else if now.Partitions > 1 {
+			w.report(checkpointGrown(now))
+		}
 		return
 	}
-	if isNew || w.catalog.IsEmpty(ctx, now.Name) {
-		w.report(gapstate.Incident{Fact: adopted})
-	} else if w.roles.mayMoveKeys(now.Name) {
-		w.report(w.roles.Grown(kafka.Growth{Topic: now.Name, Old: was.Partitions, New: now.Partitions}, now.ID))
+	inUse := w.catalog.KeyPartitions(now.Name)
+	usesAll := inUse == 0 || inUse >= now.Partitions
+	if usesAll || w.state.Knows(gapstate.KeptCountFact(now, inUse)) || !w.roles.mayMoveKeys(now.Name) {
+		return
+	}
+	// The first record of an empty topic brings all its partitions into use, perhaps during this call.
+	hasRecords, err := w.catalog.HasHadRecords(ctx, now.Name, now.Partitions)
+	mayHaveRecords := hasRecords || err != nil
+	if mayHaveRecords && inUse == w.catalog.KeyPartitions(now.Name) {
+		w.report(w.roles.grown(now, inUse))
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/walrelay/walrelay/router/outbox"
 )
 
-func TestOnlyADeletionSinceTheFirstWatchIsReported(t *testing.T) {
+func TestUnusedPartitionsAndOnlyADeletionSinceTheFirstWatchAreReported(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -46,6 +46,7 @@ func TestOnlyADeletionSinceTheFirstWatchIsReported(t *testing.T) {
 			Captured: func() map[string]int64 { return nil },
 		}}
 		cp.Bindings = state.Bind(&checkpoint.Bindings{})
+		k.Catalog.SetKeyPartitions(cp.KeyCounts())
 		w, err := Start(t.Context(), k, cp)
 		must(err)
 		must(w.compare(t.Context(), w.names()))
@@ -54,7 +55,7 @@ func TestOnlyADeletionSinceTheFirstWatchIsReported(t *testing.T) {
 		for _, i := range state.Incidents {
 			got = append(got, string(i.ID)+":"+i.Table)
 		}
-		if !slices.Equal(got, want) {
+		if want = append([]string{"partitions-added:ev.grown"}, want...); !slices.Equal(got, want) {
 			t.Errorf("the incidents are %q, want %q", got, want)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -388,71 +387,6 @@ func TestTooFewInSyncReplicasAreWaitedOut(t *testing.T) {
 	}
 	b.wantIDs("t", idRange(1, last+10))
 	b.stop(p)
-}
-
-//test:real-kafka
-func TestAddedPartitionsAreLoggedOnceAndUsed(t *testing.T) {
-	t.Parallel()
-	b := newFixture(t, `CREATE TABLE t (id int PRIMARY KEY, n int)`)
-	b.set("topics.partitions", 4)
-	p := b.stream()
-	b.pg.Exec(`INSERT INTO t VALUES (1, 1), (2, 1), (-1, 1)`)
-	want := func(records []*kgo.Record, partitions map[int]int32) {
-		t.Helper()
-		for _, r := range records {
-			v := decodeValue(t, r)
-			id := int(v.After["id"].(float64))
-			if v.Op == map[bool]string{true: "c", false: "u"}[len(records) == 3] && r.Partition != partitions[id] {
-				t.Errorf("%s of id %d is in partition %d, want %d", v.Op, id, r.Partition, partitions[id])
-			}
-		}
-	}
-	want(b.kafka.WaitCommitted(t, b.topic("t"), 3), map[int]int32{1: 0, 2: 0, -1: 3})
-	admin := kadm.NewClient(b.kafka.Client(t))
-	if _, err := admin.UpdatePartitions(t.Context(), 8, b.topic("t")); err != nil {
-		t.Fatal(err)
-	}
-	harness.WaitFor(t, "eight partitions, and walrelay to have looked since", longTimeout, func() (bool, error) {
-		details, err := admin.ListTopics(t.Context(), b.topic("t"))
-		return err == nil && len(details[b.topic("t")].Partitions) == 8, nil
-	})
-	grown := exactMessage(logmsg.PartitionCountChangedWithHint)
-	// Partition counts are refreshed once a second, so keep updating until the connector sees the new one.
-	n := 1
-	harness.WaitFor(t, "the warning", longTimeout, func() (bool, error) {
-		<-time.After(sampleInterval)
-		n++
-		b.pg.Exec(`UPDATE t SET n = $1`, n)
-		b.kafka.WaitCommitted(t, b.topic("t"), 3*n)
-		return slices.ContainsFunc(p.Lines(), func(l harness.Line) bool { return l.Matches(grown) }), nil
-	})
-	line := p.WaitLog(longTimeout, grown)
-	if line.Level() != "warn" || line.Field("topic") != b.topic("t") || line.Field("partitions_before") != "4" || line.Field("partitions") != "8" {
-		t.Errorf("the warning: %s", line.Raw)
-	}
-	n++
-	b.pg.Exec(`UPDATE t SET n = $1`, n)
-	var newest []*kgo.Record
-	for _, r := range b.kafka.WaitCommitted(t, b.topic("t"), 3*n) {
-		if int(decodeValue(t, r).After["n"].(float64)) == n {
-			newest = append(newest, r)
-		}
-	}
-	moved := map[int]int32{1: 4, 2: 0, -1: 3}
-	for _, r := range newest {
-		id := int(decodeValue(t, r).After["id"].(float64))
-		if r.Partition != moved[id] {
-			t.Errorf("id %d is in partition %d of 8, want %d", id, r.Partition, moved[id])
-		}
-	}
-	b.stop(p)
-	p = b.stream()
-	b.pg.Exec(`UPDATE t SET n = n + 1`)
-	b.kafka.WaitCommitted(t, b.topic("t"), 3*n+3)
-	b.stop(p)
-	if strings.Contains(p.Stderr(), logmsg.PartitionCountChanged) {
-		t.Error("the restart warns again")
-	}
 }
 
 //test:real-kafka

@@ -128,6 +128,23 @@ func TestPollingWatchesIdleTopicsAlsoAcrossARestart(t *testing.T) {
 	waitRisks(t, c.proc, []string{"event-topic-deleted:" + c.topic("later")})
 }
 
+func TestPollingKeepsKeysInTheirPartitionsUntilADismissal(t *testing.T) {
+	t.Parallel()
+	c := newWatchedPoller(t, "wait")
+	send := func(seq int) {
+		c.pg.Exec(`INSERT INTO outbox (aggregate_id, aggregate_seq, event_type)
+			SELECT g, $1::int, 'grown' FROM generate_series(1, 20) g`, seq)
+		c.expectOutput("run --until-caught-up", 0)
+	}
+	send(1)
+	c.growTopics(4, c.topic("grown"))
+	send(2)
+	c.wantPartitionsInUse(c.topic("grown"), 1)
+	c.expectOutput("dismiss --yes partitions-added", 0)
+	send(3)
+	c.wantPartitionsInUse(c.topic("grown"), 4)
+}
+
 func TestPollingWithoutACheckpointTopicWarnsUntilARestart(t *testing.T) {
 	t.Parallel()
 	c := newWatchedPoller(t, "on-error")

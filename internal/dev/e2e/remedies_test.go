@@ -257,15 +257,7 @@ func TestTheRemedyForACountedCutSendsTheSkippedEvent(t *testing.T) {
 	}
 	cp.Position.Cut.Changes++
 	cp.Position.CutAt, cp.CutCounts = checkpoint.Place{}, nil
-	topic := "_walrelay." + c.name
-	if err := c.kafka.Client(t).ProduceSync(t.Context(),
-		&kgo.Record{Topic: topic, Key: []byte(checkpoint.KeyState), Value: checkpoint.EncodeState(nil, &cp)},
-		&kgo.Record{
-			Topic: topic, Key: []byte(checkpoint.KeyPosition),
-			Value: checkpoint.EncodePosition(nil, &cp, checkpoint.StateInSameTxn, nil),
-		}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	c.overwriteCheckpoint(cp)
 	c.start()
 	c.waitDelivered()
 	for i, args := range []string{"status", "verify --table public.outbox --repair", "status"} {
@@ -329,4 +321,16 @@ func TestPrintedStatementsEndTheirFinding(t *testing.T) {
 			t.Errorf("case %d: check still advises %s", i, left)
 		}
 	}
+}
+
+// overwriteCheckpoint replaces the checkpoint of a stopped connector.
+func (c *scenario) overwriteCheckpoint(cp checkpoint.Checkpoint) {
+	c.t.Helper()
+	topic := c.checkpointTopic()
+	failOn(c.t, c.kafka.Client(c.t).ProduceSync(c.t.Context(),
+		&kgo.Record{Topic: topic, Key: []byte(checkpoint.KeyState), Value: checkpoint.EncodeState(nil, &cp)},
+		&kgo.Record{
+			Topic: topic, Key: []byte(checkpoint.KeyPosition),
+			Value: checkpoint.EncodePosition(nil, &cp, checkpoint.StateInSameTxn, nil),
+		}).FirstErr())
 }

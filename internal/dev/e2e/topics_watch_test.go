@@ -28,6 +28,25 @@ func (c *scenario) waitAuditOf(table, text string) {
 	})
 }
 
+func (c *scenario) wantPartitionsInUse(topic string, want int) {
+	c.t.Helper()
+	inUse := map[int32]bool{}
+	for _, r := range c.kafka.Committed(c.t, topic) {
+		inUse[r.Partition] = true
+	}
+	if len(inUse) != want {
+		c.t.Errorf("topic %s has records in the partitions %v, want %d", topic, inUse, want)
+	}
+}
+
+// forgetPartitionCounts leaves the checkpoint of a release that has used added partitions at once.
+func (c *scenario) forgetPartitionCounts() {
+	c.t.Helper()
+	cp := c.checkpoint()
+	cp.KeyPartitions = nil
+	c.overwriteCheckpoint(cp)
+}
+
 func TestSplitKeysAreNeverEqualAndTheRemedyLeavesNoErasedRow(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{
@@ -41,7 +60,14 @@ func TestSplitKeysAreNeverEqualAndTheRemedyLeavesNoErasedRow(t *testing.T) {
 	waitRisks(t, c.proc, []string{"partitions-added:public.t"}) // before any record
 	c.expectOutput("dismiss partitions-added --yes", 0)
 	waitRisks(t, c.proc, nil)
+	c.pg.Exec("UPDATE t SET v = v")
+	c.waitDelivered()
 	c.stop()
+	c.wantPartitionsInUse(topic, 1) // a dismissal moves no key of a table
+
+	c.forgetPartitionCounts()
+	c.expectOutput("snapshot --table public.t --replace", 0)
+	c.catchUp()
 	c.pg.Exec("UPDATE t SET v = 'new' WHERE id <= 10; DELETE FROM t WHERE id > 10")
 	c.catchUp()
 	records := len(c.kafka.Committed(t, topic))
@@ -92,14 +118,15 @@ func TestAnEventTopicGetsMorePartitionsWithoutBreakingTheOrder(t *testing.T) {
 	c.start()
 	write(1)
 	c.waitDelivered()
-	c.stop()
-	write(2)
-	readToEnd(20)
 	c.growTopics(4, topic)
-	c.start()
 	waitRisks(t, c.proc, []string{"partitions-added:" + topic})
-	c.expectOutput("dismiss partitions-added --yes", 0)
+	write(2)
+	c.waitDelivered()
+	c.stop()
 	write(3)
+	readToEnd(40)
+	c.expectOutput("dismiss partitions-added --yes", 0)
+	c.start()
 	readToEnd(60)
 	for key, got := range rounds {
 		if got != "123" {

@@ -219,6 +219,6 @@ func (w *world) mayDiffer(name string) bool {
 			stale := slices.ContainsFunc(t.Allowances, func(a oracle.Allowance) bool {
 				return a.To == oracle.Open && (a.Limit.MayStayStale() || a.Limit == oracle.Restore)
 			})
-			return (stale || renamedMask || t.split) && (name == t.Name || strings.HasPrefix(name, t.Name+"_p"))
+			return (stale || renamedMask) && (name == t.Name || strings.HasPrefix(name, t.Name+"_p"))
 		})
 }

@@ -109,36 +109,31 @@ func (w *world) awaitEndOfWarning(id problem.ID, subject string) bool {
 	})
 }
 
-// grow adds partitions to a topic, and returns their new number. write must commit a record for that topic. A connector
-// that was stopped may not use the former number again, and one that runs may until its checkpoint has the new one.
+// grow adds partitions to a topic, and returns their new number. From then on, the oracle allows no key in them. write
+// must commit a record for that topic.
 func (w *world) grow(d dice, topic string, write func()) int32 {
-	stopped := d.chance(50)
-	if stopped {
+	if d.chance(50) {
 		w.killAll()
 		w.endOpenTransaction()
 	}
 	before := w.describeTopic(topic).partitions
 	after := before + int32(d.between(1, 3))
-	if w.addPartitions(topic, after); !stopped {
-		w.await("the checkpoint to have the partitions of "+topic, func() bool {
-			w.replenish()
-			write() // the number is stored with a record
-			cp, err := w.lastCheckpoint()
-			return err == nil && cp.Partitions[topic] == after
-		})
+	if w.changes.KeyPartitions == nil {
+		w.changes.KeyPartitions = map[string]int32{}
 	}
-	w.consumeNow()
-	for at, r := range w.consumed {
-		origin := w.changes.Origins[at]
-		if r.Topic == topic && origin.Partitions == 0 && cdctest.PartitionOf(r.Key, before) == r.Partition {
-			origin.Partitions = before
-			w.changes.Origins[at] = origin
-		}
-	}
+	w.changes.KeyPartitions[topic] = before
+	w.addPartitions(topic, after)
+	w.await("the checkpoint to have the partitions of "+topic, func() bool {
+		w.replenish()
+		write() // the number is stored with a record
+		cp, err := w.lastCheckpoint()
+		return err == nil && cp.Partitions[topic] == after
+	})
 	return after
 }
 
-// growTableTopic splits the keys of a table, erases some of its rows, and refills the topic as the warning says.
+// growTableTopic adds partitions to a table's topic, which must stay right while rows are erased, also after a restart.
+// It then refills the topic as the warning says, and the oracle expects keys in all partitions.
 func growTableTopic(w *world, d dice) bool {
 	t := w.victim(d, refillable)
 	if t == nil { // an earlier fault has changed it
@@ -149,17 +144,17 @@ func growTableTopic(w *world, d dice) bool {
 		return false
 	}
 	topic := t.Topics[0]
-	w.judgeAuditSoFar()
-	t.split = true
 	partitions := w.grow(d, topic, func() { w.quietly(func() { w.apply(t.insert(d, 0, 1)) }) })
+	w.killAll()
 	w.quietly(func() { w.apply(t.expand("DELETE FROM @ WHERE id % 3 = 0; UPDATE @ SET ver = DEFAULT")) })
 	w.awaitWarning(partitionsAdded, t.Name, "delete the topic")
-	w.catchUp()
-	isSplit := w.judgeSplitTable(t)
+	if !w.judgeTable(t) {
+		return false
+	}
 
 	w.killAll()
 	w.judgeAuditSoFar()
-	t.split = false
+	usual := w.section("topics")["partitions"]
 	w.set("topics.partitions", partitions)
 	w.writeConfig()
 	w.removeTopics(topic)
@@ -169,13 +164,25 @@ func growTableTopic(w *world, d dice) bool {
 	}
 	w.needsRead(t)
 	t.Allowances = append(t.Allowances, oracle.Allowance{Limit: oracle.DeletedTopic, To: oracle.Open})
-	if w.judgeSoFar() && !w.mayDiffer(t.Name) {
+	if w.judgeTable(t) && !w.mayDiffer(t.Name) {
 		w.awaitEndOfWarning(partitionsAdded, t.Name)
+	}
+	// With the higher number, recover could create a deleted topic of events with more partitions than its keys use.
+	w.killAll()
+	w.set("topics.partitions", usual)
+	w.writeConfig()
+	w.replenish()
+	return true
+}
+
+// judgeTable is judgeSoFar, and also asks verify about a table.
+func (w *world) judgeTable(t *table) bool {
+	if w.judgeSoFar() && !w.mayDiffer(t.Name) {
 		if code, text := w.verifyQuietly(t); code == 3 {
 			w.fail("verify-false", "%s", text)
 		}
 	}
-	return isSplit
+	return w.ctx.Err() == nil
 }
 
 func (w *world) verifyQuietly(t *table) (code int, text string) {
@@ -184,36 +191,6 @@ func (w *world) verifyQuietly(t *table) (code int, text string) {
 		code, text = w.command("verify", "--table", t.Name)
 	})
 	return code, text
-}
-
-// judgeSplitTable reports whether keys of a table are in two partitions. Neither verify nor the audit may then call it
-// equal. The fold is not judged, but a record in a former partition is wrong.
-func (w *world) judgeSplitTable(t *table) (isSplit bool) {
-	var since time.Time
-	w.quietly(func() {
-		w.catchUpQuietly()
-		isSplit, since = oracle.HasSplitKey(w.withLog(w.read(w.ownTopics())), t.Topics[0]), time.Now()
-	})
-	if !isSplit {
-		return false
-	}
-	if code, text := w.verifyQuietly(t); code == 0 {
-		w.fail("split-equal", "verify passes %s, whose keys are in two partitions: %s", t.Name, text)
-	}
-	if w.checksAudit() {
-		w.awaitAuditOf(t.Name, "report the split keys of", func(a audited) bool {
-			if a.Equal.After(since) {
-				w.fail("split-equal", "the audit passes %s, whose keys are in two partitions: %+v", t.Name, a)
-			}
-			return a.Differences != nil || a.Problem != ""
-		})
-	}
-	w.quietly(func() {
-		if wrong := w.ask().Wrong; len(wrong) > 0 {
-			w.fail(wrong[0].Rule, "%s", cdctest.Report(wrong, 8))
-		}
-	})
-	return true
 }
 
 // fillEventTopic returns a topic of the first outbox that has events of several aggregates, and a function that commits
@@ -232,14 +209,27 @@ func (w *world) fillEventTopic(d dice) (topic string, write func()) {
 	return w.name + ".event." + kind, write
 }
 
-// growEventTopic keeps the topic, and dismisses the warning. The oracle reads it like a consumer that has caught up.
+// growEventTopic follows the warning: it stops the connector, lets the oracle read the topic to its end, and dismisses
+// the warning. No key may move before that, and all partitions count from then on.
 func growEventTopic(w *world, d dice) bool {
 	topic, write := w.fillEventTopic(d)
 	if !w.judgeSoFar() {
 		return false
 	}
 	w.grow(d, topic, write)
-	w.awaitWarning(partitionsAdded, topic, "auto.offset.reset")
+	w.awaitWarning(partitionsAdded, topic, "read the topic to its end")
+	write()
+	w.catchUp()
+	w.killAll()
+	w.endOpenTransaction()
+	w.consumeNow()
+	for at, r := range w.consumed {
+		if origin := w.changes.Origins[at]; r.Topic == topic && origin.Partitions == 0 {
+			origin.Partitions = w.changes.KeyPartitions[topic]
+			w.changes.Origins[at] = origin
+		}
+	}
+	delete(w.changes.KeyPartitions, topic)
 	write()
 	w.insist("dismiss", string(partitionsAdded), "--table", topic, "--yes")
 	return w.awaitEndOfWarning(partitionsAdded, topic) && w.catchUp()
@@ -313,6 +303,7 @@ func (w *world) forgetTopic(topic string) {
 		return r.Topic == topic
 	})
 	delete(w.changes.Late, topic)
+	delete(w.changes.KeyPartitions, topic)
 }
 
 func (w *world) deliveries() map[int64]oracle.Delivery {

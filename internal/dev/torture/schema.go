@@ -51,7 +51,6 @@ type table struct {
 	listed     bool   // the configuration has an entry for it
 	expired    bool   // its topic has lost records to retention
 	startMoved bool   // kfake's cleaner has moved the start of its topic
-	split      bool   // its topic has got more partitions, and is not refilled yet
 	mirrored   bool   // its topic has records that a mirror has written
 	partlyRead bool   // snapshot.rows leaves some of its rows out
 	verified   bool   // verify --repair was run for all tables, and its repair is not done

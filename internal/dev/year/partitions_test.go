@@ -26,18 +26,18 @@ func (s *shop) growTopic(topic string) {
 func (s *shop) growEventTopic() {
 	topic := eventTopic("order")
 	s.events.expect(topic)
+	s.growTopic(topic)
+	s.events.awaitCall()
+	s.app.await(aWhile / 3)
 	s.events.stop()
 	written := s.readAnew(topic)
 	harness.WaitFor(s.t, "the consumer to reach the end", harness.DefaultTimeout, func() (bool, error) {
 		return s.consumer.hasEvents(written), nil
 	})
-	s.growTopic(topic)
-	s.app.await(aWhile / 3)
-	s.events.restart()
-	s.events.awaitCall()
 	if code, output := s.events.command("dismiss", "partitions-added", "--yes"); code != 0 {
 		s.report.fault(needlessCalls, 1, "dismiss exits with %d: %s", code, output)
 	}
+	s.events.restart()
 }
 
 // growTableTopic adds partitions to the topic of an idle table, and follows the remedy in the status.

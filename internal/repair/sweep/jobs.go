@@ -195,7 +195,7 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		}
 	}
 	if k.repair.Offsets == nil {
-		k.lost.count = int32(len(end))
+		k.lost.count = k.source.keyPartitions(topic, int32(len(end)))
 	}
 	k.expiry.Continue(k.read, k.source.table.Replaced, starts[topic])
 	if err := k.checkRoom(fold.Span(start, end)); err != nil {

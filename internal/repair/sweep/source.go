@@ -2,6 +2,7 @@ package sweep
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -23,6 +24,16 @@ type Format struct {
 	Decode func(ctx context.Context, r *kgo.Record, key, value bool) error
 	// Producers returns checkpoint.Checkpoint.Producers, as committed by now.
 	Producers func(context.Context) ([]int64, error)
+	// KeyPartitions, if not nil, returns among how many partitions a topic's keys are divided, or 0 for all.
+	KeyPartitions func(topic string) int32
+}
+
+// keyPartitions returns how many of a topic's partitions get keys.
+func (f Format) keyPartitions(topic string, all int32) int32 {
+	if f.KeyPartitions == nil {
+		return all
+	}
+	return min(cmp.Or(f.KeyPartitions(topic), all), all)
 }
 
 // NamesConnector reports whether each record shows which connector wrote it, also a truncate.

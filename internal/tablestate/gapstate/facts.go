@@ -19,6 +19,8 @@ const (
 
 func idKey(topic string) string { return "id:" + topic }
 
+func countKey(topic string) string { return "partitions:" + topic }
+
 // ClusterFact says where the other facts were seen, by the ID of the checkpoint topic, which may be empty.
 func ClusterFact(id string) Fact { return Fact{"cluster", "of " + id} }
 
@@ -40,13 +42,13 @@ func AdoptedFact(s kafka.Sighting) Fact {
 
 // CountFact says how many partitions a topic has.
 func CountFact(s kafka.Sighting) Fact {
-	return Fact{"partitions:" + s.Name, fmt.Sprintf("%d of %s", s.Partitions, s.ID)}
+	return Fact{countKey(s.Name), fmt.Sprintf("%d of %s", s.Partitions, s.ID)}
 }
 
-// AdoptedCountFact is CountFact for a change that causes no warning, unless a record's key moves.
-func AdoptedCountFact(s kafka.Sighting) Fact {
+// KeptCountFact is CountFact for a topic whose keys stay in fewer partitions.
+func KeptCountFact(s kafka.Sighting, keyPartitions int32) Fact {
 	f := CountFact(s)
-	f.Value += ", adopted"
+	f.Value += fmt.Sprintf(", keys in %d", keyPartitions)
 	return f
 }
 
@@ -55,6 +57,12 @@ func (s State) Knows(f Fact) bool { return f.Value != "" && s.Facts[f.Key] == f.
 
 // LastID returns the ID that a topic had when it was last seen, or a word if it was missing then. It is empty if unknown.
 func (s State) LastID(topic string) string { return cmp.Or(s.Facts[idKey(topic)], s.Topics[topic]) }
+
+// LastCount returns the partitions in the last CountFact of a topic, or 0.
+func (s State) LastCount(topic string) (n int32) {
+	_, _ = fmt.Sscan(s.Facts[countKey(topic)], &n) // it fails only without such a fact
+	return n
+}
 
 // Expects reports whether a missing or new topic is no news, because the earlier one is known to be gone.
 func (s State) Expects(now kafka.Sighting) bool {

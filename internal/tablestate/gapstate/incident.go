@@ -1,6 +1,7 @@
 package gapstate
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +22,8 @@ type Incident struct {
 	Later []string `json:"later,omitempty"`
 	// TopicID, if not empty, ends the incident once Table has a topic with another ID.
 	TopicID string `json:"topic_id,omitempty"`
+	// KeyPartitions has, by topic, the partition counts that keys are divided among once the incident is dismissed.
+	KeyPartitions map[string]int32 `json:"key_partitions,omitempty"`
 	// Fact, if it has a key, is stored too. If it is stored already, the incident is ignored. An incident without an ID
 	// only stores its fact.
 	Fact Fact `json:"-"`
@@ -65,15 +68,25 @@ func withIncident(list []Incident, i Incident) (_ []Incident, changed bool) {
 		}
 	}
 	if alike >= maxAlike && !slices.ContainsFunc(list, i.repeats) {
-		i = Incident{ID: i.ID, Text: "more tables or topics have the warning " + string(i.ID), Remedy: "find them in the log"}
+		i = Incident{
+			ID: i.ID, Text: "more tables or topics have the warning " + string(i.ID), Remedy: "find them in the log",
+			KeyPartitions: i.KeyPartitions,
+		}
 	}
 	at := slices.IndexFunc(list, i.repeats)
 	if at < 0 {
 		return append(slices.Clip(list), i), true
 	}
+	if len(i.KeyPartitions) > 0 {
+		counts := map[string]int32{}
+		maps.Copy(counts, list[at].KeyPartitions)
+		maps.Copy(counts, i.KeyPartitions)
+		list, changed = slices.Clone(list), true
+		list[at].KeyPartitions = counts
+	}
 	texts := list[at].Texts()
 	if slices.Contains(texts, i.Text) || len(list[at].Later) > maxLater {
-		return list, false
+		return list, changed
 	}
 	if len(list[at].Later) == maxLater {
 		i.Text = "it has happened again; see the log"

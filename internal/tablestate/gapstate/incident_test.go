@@ -61,3 +61,15 @@ func TestARepeatedIncidentKeepsItsTexts(t *testing.T) {
 		t.Errorf("got %q from %d pending incidents, want %q", got, len(inbox.Pending()), want)
 	}
 }
+
+func TestEachGrownTopicHasAnIncidentWhoseDismissalUsesItsPartitions(t *testing.T) {
+	var s State
+	for n := range 2 * maxAlike {
+		topic := fmt.Sprint("events", n)
+		s.Add(Incident{ID: "partitions-added", Table: topic, Text: "to 6", KeyPartitions: map[string]int32{topic: 6}})
+	}
+	s.Add(Incident{ID: "partitions-added", Table: "events0", Text: "to 9", KeyPartitions: map[string]int32{"events0": 9}})
+	if first, others := s.Incidents[0], s.Incidents[maxAlike]; first.KeyPartitions["events0"] != 9 || len(others.KeyPartitions) != maxAlike {
+		t.Errorf("the first incident has %v, and that of the others %v", first.KeyPartitions, others.KeyPartitions)
+	}
+}

@@ -12,6 +12,8 @@ import (
 type TopicChanges struct {
 	// Origins has the records that were written to an earlier form of their topic, by their place.
 	Origins map[string]Origin
+	// KeyPartitions has the earlier count of each grown topic whose new partitions must get no keys.
+	KeyPartitions map[string]int32
 	// Gone has the delivered events that Kafka has lost, and that the WAL no longer had.
 	Gone map[int64]Loss
 	// Late has the last stamp before each topic was deleted under a running connector. Events up to that stamp may
@@ -37,17 +39,17 @@ func (j *judge) fillsHole(it *item) bool {
 
 // Origin describes the topic that a record was written to.
 type Origin struct {
-	Partitions int32 // 0 unless the topic has grown since
+	Partitions int32 // 0 unless more partitions have come into use since
 	Copied     bool  // by a mirror, which has given it another offset
 }
 
-// partitionsAt returns the number of partitions that a record's topic had when the record was written.
+// partitionsAt returns among how many partitions the keys had to be divided when a record was written.
 func (j *judge) partitionsAt(it *item) int32 {
-	return cmp.Or(j.Origins[it.Where()].Partitions, j.Log.Partitions[it.Topic])
+	return cmp.Or(j.Origins[it.Where()].Partitions, j.KeyPartitions[it.Topic], j.Log.Partitions[it.Topic])
 }
 
-// asConsumed orders the records like a consumer that finishes a topic's earlier records before those that follow its
-// growth.
+// asConsumed orders the records like a consumer that finishes a topic's earlier records before those that follow the
+// dismissal of partitions-added.
 func (j *judge) asConsumed(items []item) []item {
 	if len(j.Origins) == 0 {
 		return items
@@ -90,23 +92,4 @@ func Deliveries(e *Evidence) map[int64]Delivery {
 		}
 	}
 	return found
-}
-
-// HasSplitKey reports whether a key's last record in one partition of a topic is a row, and another partition has the
-// key too. A consumer may then end with that row, whatever the table has.
-func HasSplitKey(e *Evidence, topic string) bool {
-	last := map[place]item{}
-	for _, it := range newJudge(e).decode() {
-		if it.Topic == topic && it.Key != nil {
-			last[place{topic, it.Partition, string(it.Key)}] = it
-		}
-	}
-	for at, it := range last {
-		now := place{topic, cdctest.PartitionOf(it.Key, e.Log.Partitions[topic]), at.key}
-		_, hasMoved := last[now]
-		if isRow := it.op == 'c' || it.op == 'r'; isRow && hasMoved && now != at {
-			return true
-		}
-	}
-	return false
 }

@@ -84,23 +84,12 @@ func TestAGrownTopicKeepsItsOrderAndItsFormerPartitionsGetNothing(t *testing.T) 
 	}
 }
 
-func TestAKeyIsSplitWhileAFormerPartitionEndsWithItsRow(t *testing.T) {
-	before, after := growthMoving("1")
-	old, moved := row(1, 0, 1, 1, 10), row(2, 0, 1, 3, 9)
-	old.Partition, moved.Partition = cdctest.PartitionOf(old.Key, before), cdctest.PartitionOf(old.Key, after)
-	tombstone := old
-	tombstone.Value, tombstone.Offset = nil, 1
-	for i, c := range []struct {
-		records []cdctest.Record
-		want    bool
-	}{
-		{[]cdctest.Record{old, moved}, true}, {[]cdctest.Record{old}, false}, {[]cdctest.Record{moved}, false},
-		{[]cdctest.Record{old, tombstone, moved}, false},
-	} {
-		e := correct()
-		e.Log.Records, e.Log.Partitions["t"] = c.records, after
-		if got := HasSplitKey(e, "t"); got != c.want {
-			t.Errorf("case %d: got %t, want %t", i, got, c.want)
-		}
+func TestAKeyMustStayInItsPartitionUntilADismissal(t *testing.T) {
+	before, after := growthMoving("a")
+	for count, rules := range map[int32]string{before: "[]", after: "[partition]"} {
+		e, in := withEvents(7, 8), cdctest.PartitionOf([]byte("a"), count)
+		e.Log.Records[6].Partition, e.Log.Records[7].Partition, e.Log.Partitions["e.paid"] = in, in, after
+		e.KeyPartitions = map[string]int32{"e.paid": before}
+		expectRules(t, fmt.Sprint("divided by ", count), e, rules)
 	}
 }
