@@ -60,6 +60,9 @@ type Version struct {
 	Text   string
 	// UUID is the id in AWS Glue, and otherwise zero. It selects Glue's wire format. ID is then the version's number.
 	UUID [16]byte
+	// Deleted means that its subject has it only as a soft-deleted version. It takes no records, but consumers may
+	// have been compiled from it.
+	Deleted bool
 }
 
 // Codec converts the JSON of one Type. It is not safe for concurrent use.
@@ -133,7 +136,7 @@ func (c *Codec) Schema() Version { return c.own }
 //
 //  1. The id is part of a key's bytes, so it decides partition and compaction. A key uses an existing version with
 //     the same layout, even if its defaults or enum labels differ, or Debezium wrote it.
-//  2. Protobuf fields keep their numbers while they keep their name, type and unit.
+//  2. Protobuf fields keep their numbers while they keep their name, type and unit. Deleted versions count too.
 //  3. In JSON Schema, json columns may have to keep their form.
 func (c *Codec) Choose(history func() ([]Version, error)) (Version, error) {
 	v := c.own
@@ -150,7 +153,10 @@ func (c *Codec) Choose(history func() ([]Version, error)) (Version, error) {
 	own := c.decoder.root
 	for _, old := range slices.Backward(versions) {
 		d, err := NewDecoder(old) // fails for a foreign schema, which is no match
-		if err != nil || old.Format != v.Format || d.root.Optional != own.Optional || d.root.layout() != own.layout() ||
+		if err != nil || old.Deleted || old.Format != v.Format {
+			continue
+		}
+		if d.root.Optional != own.Optional || d.root.layout() != own.layout() ||
 			d.root.isWidest() != own.isWidest() {
 			continue
 		}

@@ -16,12 +16,12 @@ import (
 // error. It returns "" if there is none. history is oldest first.
 //
 // A field is compared with the newest version in which a reader would find it, so a change that the user has allowed
-// is not reported again.
+// is not reported again. Deleting the earlier versions allows a change too.
 func (v Version) Misreading(history []Version) string {
 	name, open := v.meanings()
 	for _, old := range slices.Backward(history) {
 		oldName, earlier := old.meanings()
-		if old.Format != v.Format || oldName != name {
+		if old.Deleted || old.Format != v.Format || oldName != name {
 			continue
 		}
 		for _, path := range slices.Sorted(maps.Keys(open)) {

@@ -32,6 +32,9 @@ const (
 // every table.
 var ErrNeverReached = fmt.Errorf("%w", schema.ErrUnavailable)
 
+// errReadOnly is the schema.ErrUnavailable of a subject whose mode allows no new version.
+var errReadOnly = fmt.Errorf("%w", schema.ErrUnavailable)
+
 // Options configures a Client.
 type Options struct {
 	URL           string // several are separated by commas
@@ -47,11 +50,13 @@ type Options struct {
 // schema.ErrIncompatible, and a response with an error status is an *sr.ResponseError.
 type api interface {
 	ping(context.Context) error
-	// versions returns those of a subject, oldest first.
-	versions(ctx context.Context, subject string, p *progress) ([]schema.Version, error)
+	// versions returns those of a subject, oldest first. withDeleted includes those that are soft-deleted.
+	versions(ctx context.Context, subject string, withDeleted bool, p *progress) ([]schema.Version, error)
 	// lookup returns v with the id that it has in the subject.
 	lookup(ctx context.Context, subject string, v schema.Version) (schema.Version, error)
 	add(ctx context.Context, subject string, v schema.Version) (schema.Version, error)
+	// checkMode returns errReadOnly if the subject takes no new version at all.
+	checkMode(ctx context.Context, subject string) error
 	// check is a dry run of add.
 	check(ctx context.Context, subject string, v schema.Version) error
 	// read returns the version that has the id of v, or schema.ErrUnreadable.
@@ -110,7 +115,10 @@ func (c *Client) Register(subject string, codec *schema.Codec) (schema.Version, 
 // find returns the version for a codec. Its ID is 0 if the subject lacks it. This needs only the right to read.
 // It rejects a new version that readers of an earlier one would misread, which registries do not check.
 func (c *Client) find(ctx context.Context, cl api, subject string, codec *schema.Codec) (schema.Version, error) {
-	history := sync.OnceValues(func() ([]schema.Version, error) { return cl.versions(ctx, subject, c.progressOf(subject)) })
+	history := sync.OnceValues(func() ([]schema.Version, error) {
+		hasFieldNumbers := codec.Schema().Format == schema.Protobuf
+		return cl.versions(ctx, subject, hasFieldNumbers, c.progressOf(subject))
+	})
 	v, err := codec.Choose(history)
 	if err != nil || v.ID != 0 {
 		return v, err
@@ -145,7 +153,10 @@ func (c *Client) Check(subject string, codec *schema.Codec) error {
 	err := c.call("check subject "+subject, func(cl api) error {
 		ctx := context.Background()
 		v, err := c.findWritable(ctx, cl, subject, codec)
-		if err != nil || v.ID != 0 || c.o.Compatibility == levelNone {
+		if err != nil || v.ID != 0 {
+			return err
+		}
+		if err := cl.checkMode(ctx, subject); err != nil || c.o.Compatibility == levelNone {
 			return err
 		}
 		return cl.check(ctx, subject, v)
@@ -222,7 +233,7 @@ func (c *Client) call(what string, requests func(api) error) error {
 // isAnswer reports whether the requests that ended with err have had their answers.
 func isAnswer(err error) bool {
 	return err == nil || errors.Is(err, schema.ErrIncompatible) || errors.Is(err, schema.ErrUnreadable) ||
-		errors.Is(err, ErrEncryption)
+		errors.Is(err, ErrEncryption) || errors.Is(err, errReadOnly)
 }
 
 // isNodeFault reports whether another node of the registry may do better.

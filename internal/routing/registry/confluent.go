@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -24,8 +25,8 @@ type confluent struct {
 	level string // Options.Compatibility
 }
 
-func openConfluent(o Options, url string, client *http.Client, login http.Header) (api, error) {
-	cl, err := sr.NewClient(sr.URLs(url), sr.UserAgent("walrelay"), sr.HTTPClient(client),
+func openConfluent(o Options, address string, client *http.Client, login http.Header) (api, error) {
+	cl, err := sr.NewClient(sr.URLs(address), sr.UserAgent("walrelay"), sr.HTTPClient(client),
 		sr.PreReq(func(r *http.Request) error {
 			maps.Copy(r.Header, login)
 			return nil
@@ -43,8 +44,31 @@ func (cl confluent) lookup(ctx context.Context, subject string, v schema.Version
 	if responseOf(err).StatusCode == http.StatusUnprocessableEntity {
 		err = nil // this schema or a stored one is invalid, which is no outage; registering decides
 	}
-	v.ID = found.ID
-	return v, unlessMissing(err)
+	if err != nil {
+		return v, unlessMissing(err)
+	}
+	own, err := cl.isOwn(ctx, subject, found.Subject, found.Version)
+	if own {
+		v.ID = found.ID
+	}
+	return v, err
+}
+
+// isOwn reports whether an answer about a subject, which names answered, is a version of that subject. If the default
+// context has no match, Confluent's registry answers from any other, and each context counts its ids from 1.
+//
+// The URL, a proxy or an alias may select a context, so the name alone does not tell. A subject's list of versions never
+// comes from another context.
+func (cl confluent) isOwn(ctx context.Context, subject, answered string, version int) (bool, error) {
+	if namesContext := strings.HasPrefix(answered, ":."); !namesContext {
+		return true, nil
+	}
+	numbers, err := cl.SubjectVersions(ctx, subject)
+	if !slices.Contains(numbers, version) {
+		return false, unlessMissing(err)
+	}
+	own, err := cl.SchemaByVersion(ctx, subject, version)
+	return own.Subject == answered, unlessMissing(err)
 }
 
 func (cl confluent) read(ctx context.Context, v schema.Version) (schema.Version, error) {
@@ -55,15 +79,24 @@ func (cl confluent) read(ctx context.Context, v schema.Version) (schema.Version,
 	return versionOf(v.ID, s), err
 }
 
-func (cl confluent) versions(ctx context.Context, subject string, p *progress) ([]schema.Version, error) {
-	numbers, err := cl.SubjectVersions(ctx, subject)
+func (cl confluent) versions(ctx context.Context, subject string, withDeleted bool, p *progress) ([]schema.Version, error) {
+	live, err := cl.SubjectVersions(ctx, subject)
+	numbers := live
+	if withDeleted && unlessMissing(err) == nil {
+		ctx = sr.WithParams(ctx, sr.ShowDeleted)
+		numbers, err = cl.SubjectVersions(ctx, subject)
+	}
 	if err != nil {
 		return nil, unlessMissing(err)
 	}
 	slices.Sort(numbers)
 	return p.read(numbers, func(n int) (schema.Version, error) {
 		s, err := cl.SchemaByVersion(ctx, subject, n)
-		return versionOf(s.ID, s.Schema), err
+		v := versionOf(s.ID, s.Schema)
+		if v.Deleted = !slices.Contains(live, n); v.Deleted {
+			err = unlessMissing(err) // it was deleted for good meanwhile
+		}
+		return v, err
 	})
 }
 
@@ -93,6 +126,25 @@ func (cl confluent) add(ctx context.Context, subject string, v schema.Version) (
 		return v, errors.New("the response has no schema id")
 	}
 	return v, err
+}
+
+// checkMode is needed because a test of compatibility ignores the mode. It passes if the registry does not show its mode:
+// some have none, and reading it is a right that delivery does not need.
+func (cl confluent) checkMode(ctx context.Context, subject string) error {
+	// Not every registry knows defaultToGlobal. Package sr does not know every mode.
+	for _, path := range []string{"/mode/" + url.PathEscape(subject), "/mode"} {
+		var answer struct{ Mode string }
+		err := cl.Do(sr.WithParams(ctx, sr.DefaultToGlobal), http.MethodGet, path, nil, &answer)
+		switch hasStatus := responseOf(err).StatusCode != 0; {
+		case hasStatus && !isThrottled(err):
+			continue
+		case err != nil, answer.Mode == "", answer.Mode == "READWRITE":
+			return err
+		}
+		return fmt.Errorf("%w: subject %s needs a new version, which its mode %s does not allow; "+
+			"set the mode READWRITE, or register the schema first", errReadOnly, subject, answer.Mode)
+	}
+	return nil
 }
 
 func (cl confluent) check(ctx context.Context, subject string, v schema.Version) error {

@@ -18,7 +18,8 @@ var ErrEncryption = fmt.Errorf("%w", schema.ErrUnavailable)
 // contract is what Confluent's API returns for a version or for settings, as far as it concerns encryption. Package sr
 // lacks the encoding rules.
 type contract struct {
-	Schema                                      string
+	Schema, Subject                             string
+	Version                                     int
 	RuleSet, DefaultRuleSet, OverrideRuleSet    struct{ DomainRules, EncodingRules []rule }
 	Metadata, DefaultMetadata, OverrideMetadata struct {
 		Tags map[string][]string // by the path of fields, such as **.ssn
@@ -48,6 +49,12 @@ func (cl confluent) checkEncryption(ctx context.Context, subject string, v schem
 		if unlessMissing(err) != nil && !lacksRoute(err) && !denied {
 			return err
 		}
+	}
+	latest := &contracts[2]
+	if own, err := cl.isOwn(ctx, subject, latest.Subject, latest.Version); err != nil {
+		return err
+	} else if !own {
+		*latest = contract{}
 	}
 	for _, c := range contracts {
 		for _, r := range c.encryptionRules() {

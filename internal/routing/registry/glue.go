@@ -103,7 +103,10 @@ func (g *glue) ping(ctx context.Context) error {
 	return err
 }
 
-func (g *glue) versions(ctx context.Context, subject string, p *progress) ([]schema.Version, error) {
+// checkMode has nothing to check, because Glue has no modes.
+func (g *glue) checkMode(context.Context, string) error { return nil }
+
+func (g *glue) versions(ctx context.Context, subject string, _ bool, p *progress) ([]schema.Version, error) {
 	s, err := g.request(ctx, "GetSchema", object{"SchemaId": g.id(subject)})
 	if err != nil && !isNotFound(err) {
 		return nil, err
