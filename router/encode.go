@@ -185,7 +185,7 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 	if err := r.fitPlaceholders(p, types); err != nil {
 		return nil, err
 	}
-	return p, r.planEncoding(p, types)
+	return p, r.planEncoding(p, first, types)
 }
 
 // typeOf looks up a type. It returns nil for an unknown type.
@@ -323,6 +323,7 @@ func (r *Router) putRow(p *tablePlan, c *replication.Change, b *Batch, w *rowRec
 	}
 	rec.headers = r.rowHeaders(p, c, b, w.other)
 	r.wire.addOverflow(b, &rec)
+	r.lostValue = r.hasUnfitValue(p, w)
 	if r.o.Toast.Lookup && w.op != replication.OpDelete {
 		rec.headers.n += r.putToastHeaders(p, b, w)
 	}

@@ -130,6 +130,9 @@ type Options struct {
 	Key func(c *replication.Change) ([]checkpoint.KeyColumn, error)
 	// Definitions, if not nil, returns all columns of a table from the catalog. It is called after Key, only for Avro.
 	Definitions func(oid uint32) ([]checkpoint.KeyColumn, error)
+	// Dimensions, if not nil, returns the number of dimensions that each column of a change declares. It is called once
+	// per version of a table with arrays, and only for values with a registered schema.
+	Dimensions func(c *replication.Change) ([]int, error)
 	// Types looks up a type that is not built in. It returns nil for an unknown type, whose values become JSON
 	// strings.
 	Types func(oid uint32) (*format.Type, error)

@@ -30,7 +30,8 @@ func (r *Router) LeavesRowIncomplete(c *replication.Change) bool {
 }
 
 // LostValue reports whether the change that Route has just seen leaves its row without a value, which no read would
-// bring: the record has no room for it, or the row is gone and source.skip keeps its last record.
+// bring: the record has no room for it, its schema cannot express it, or the row is gone and source.skip keeps its last
+// record.
 func (r *Router) LostValue() bool { return r.lostValue }
 
 // CompletedRow reports whether FillToast has found all that the last change lacked, and its record had room for it. Its

@@ -210,8 +210,12 @@ func (r *Router) CheckSchemas(rel *replication.Relation) error {
 	if err != nil {
 		return err
 	}
-	if s := p.exactSubject; s != nil && r.wire.Registry.Check(s.name, s.codec) == nil {
-		p.valueSubject = nil
+	if s := p.exactSubject; s != nil {
+		if err = r.wire.Registry.Check(s.name, s.codec); errors.Is(err, schema.ErrIncompatible) {
+			err = nil
+		} else { // only a rejection leads to the other schema
+			p.valueSubject = nil
+		}
 	}
 	subjects := []*subject{p.keySubject, p.valueSubject}
 	if o := p.outbox; o != nil && o.FixedTopic() != "" {

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -19,6 +20,8 @@ type tableEncoding struct {
 	keyType, rowType         *schema.Type    // for RowForm
 	marksNull                *format.Encoder // if not nil, rows tell JSON's null from NULL
 	truncateIsRow            bool            // see addTruncatedField
+	hasDimensions            bool            // its schema depends on Options.Dimensions
+	preciseDecimals          []int           // the columns for hasSpecialDecimal
 }
 
 // The schemas of `types: plain` that do not depend on a table. They are never modified.
@@ -48,7 +51,7 @@ func (o Options) withConnectSchemas() Options {
 }
 
 // planEncoding completes a plan for formats other than JSON. It does not contact the registry.
-func (r *Router) planEncoding(p *tablePlan, types []*format.Type) (err error) {
+func (r *Router) planEncoding(p *tablePlan, first *replication.Change, types []*format.Type) (err error) {
 	if p.textKey = r.wire.Key == schema.String; p.textKey {
 		if p.keyHead = nil; len(p.key) > 1 {
 			return &checkpoint.Refusal{
@@ -71,6 +74,9 @@ func (r *Router) planEncoding(p *tablePlan, types []*format.Type) (err error) {
 		value, err = parseHead(p.valueHead)
 	}
 	if p.keyHead, p.valueHead = nil, nil; err != nil {
+		return err
+	}
+	if err := cmp.Or(r.nestArrays(p, first, types, value), r.planDecimals(p, types)); err != nil {
 		return err
 	}
 	r.addTruncatedField(p, value)

@@ -394,6 +394,9 @@ func (r *Router) Invalidate(oid uint32) {
 	if r.guards[oid] != nil || r.followsSecrets(oid) { // the same names in the same order may be other columns
 		delete(r.plans, oid)
 	}
+	if p := r.plans[oid]; p != nil && p.hasDimensions { // a RELATION message does not show them
+		delete(r.plans, oid)
+	}
 	if p := r.plans[oid]; p != nil {
 		p.announced, p.toast = false, nil
 	}

@@ -21,6 +21,7 @@ type RowForm struct {
 	scratch outbox.Scratch
 	encoder schema.Encoder
 	trimmed []string
+	unfit   bool
 }
 
 // RowForm returns the RowForm for rel.
@@ -66,7 +67,7 @@ func (f *RowForm) AppendKey(dst []byte, row replication.Tuple) ([]byte, error) {
 
 // AppendRow appends a row as it appears in its records.
 func (f *RowForm) AppendRow(dst []byte, row replication.Tuple) ([]byte, error) {
-	f.trimmed = f.trimmed[:0]
+	f.trimmed, f.unfit = f.trimmed[:0], false
 	if f.r.o.Trim && f.Keyed() {
 		for i := range row {
 			if f.p.isUnsendable(i, row[i].Text) && f.p.columns[i].showsValue() {
@@ -78,7 +79,15 @@ func (f *RowForm) AppendRow(dst []byte, row replication.Tuple) ([]byte, error) {
 	if err != nil || f.row == nil {
 		return out, err
 	}
-	return f.appendDecoded(dst, f.row, out[len(dst):])
+	if out, err = f.appendDecoded(dst, f.row, out[len(dst):]); err != nil {
+		return out, err
+	}
+	value, marked := f.MarkUnfit(out[len(dst):], f.encoder.Overflow())
+	f.unfit = marked || f.p.hasSpecialDecimal(row, nil)
+	if marked {
+		out = append(out[:len(dst)], value...)
+	}
+	return out, nil
 }
 
 // Trimmed returns the columns whose values the last AppendRow has left out, because no record can have them.

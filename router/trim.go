@@ -98,7 +98,7 @@ func (r *Router) trimRow(p *tablePlan, c *replication.Change, b *Batch, w rowRec
 	if err := try(nBefore, nAfter); err != nil {
 		return err
 	}
-	r.lostValue = nAfter > 0
+	r.lostValue = r.lostValue || nAfter > 0
 	b.tally(p.topicName, outcomeTrimmed)
 	return nil
 }

@@ -52,7 +52,7 @@ func (r *PartialRows) Add(c *replication.Change, keyOf recordKey) {
 	if !r.marked[table] {
 		r.marked[table] = true
 		r.o.Logger.Warn().Str("table", table).Str("hint", stale.Mark{Remedy: stale.WholeRows}.Hint(table)).
-			Msg("the topic lacks a row's last change or a large value; the status warns until the row is whole")
+			Msg("the topic lacks a row's last change or a value; the status warns until the row is whole")
 	}
 	list := r.listed(table)
 	if !strings.Contains(list, id) && strings.Count(list, " ") >= maxPartialRows {
@@ -114,7 +114,7 @@ func (r *PartialRows) store(table string, oid uint32, list string) {
 		mark.Remedy = stale.WholeRowsUnlisted
 	}
 	if list != "" {
-		r.members.MarkStale(table, oid, mark, "rows of "+table+" are dead letters, or lack a large value in the topic")
+		r.members.MarkStale(table, oid, mark, "rows of "+table+" are dead letters, or lack a value in the topic")
 	}
 	r.members.RemoveMarks(table, func(m checkpoint.StaleMark) bool {
 		return stale.PartialRows.Is(m) && !m.Repairing && !mark.Is(m)

@@ -354,6 +354,9 @@ func (l *loop) hold(ctx context.Context, c *replication.Change) error {
 	if err != nil {
 		return l.tables.SetAside(ctx, c.Relation, err)
 	}
+	if l.router.LostValue() {
+		l.tables.PartialRows.Add(c, l.router.RecordKey)
+	}
 	return nil
 }
 

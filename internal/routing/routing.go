@@ -87,7 +87,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	if err := l.ReadMoneyScale(&o); err != nil {
 		return r, err
 	}
-	o.Attributes = l.Attributes(slot)
+	o.Attributes, o.Dimensions = l.Attributes(slot), l.Dimensions
 	if err := l.FollowLineage(ctx, &o, in.Lineage); err != nil {
 		return r, err
 	}
@@ -124,7 +124,7 @@ func NewStatic(in Input, preload ...*replication.Relation) (*router.Router, erro
 		if err := in.Lookup.ReadMoneyScale(&o); err != nil {
 			return nil, err
 		}
-		o.Types, o.Mapper = types.lookup, in.mapper()
+		o.Types, o.Mapper, o.Dimensions = types.lookup, in.mapper(), in.Lookup.Dimensions
 		if o.Encoding.Registry != nil { // it must be asked about the real key schema
 			in.Lookup.FollowKeys(&o, in.Checkpoint.Members)
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/router/schema"
 )
 
 // decoded returns a handler that first converts records in registry formats to the JSON of c.form.
@@ -18,8 +20,12 @@ func (c *tablePass) decoded(ctx context.Context, handle func(*kgo.Record) error)
 			return err
 		}
 		for i, h := range r.Headers {
-			if h.Key == headerOldKey { // JSON in every format
+			switch {
+			case h.Key == headerOldKey: // JSON in every format
 				r.Headers[i].Value = convertKey(h.Value)
+			case h.Key == schema.OverflowHeader && !c.table.Outbox:
+				r = new(*r) // find shows the original
+				r.Value, _ = c.form.MarkUnfit(r.Value, h.Value)
 			}
 		}
 		return handle(r)

@@ -74,7 +74,7 @@ func (c *tablePass) coverage(total *TableReport) fold.Coverage {
 	v := fold.Coverage{Expiry: c.expiry, Doubted: true, Unproven: total.unsure, Kept: total.Kept}
 	v.Perishable, v.Truncatable = total.perishable, total.truncatable
 	if !c.table.Outbox {
-		v.Partial = total.trimmed+total.deadLetters > 0 || total.keepsPartial
+		v.Partial = total.trimmed+total.unfit+total.deadLetters > 0 || total.keepsPartial
 	}
 	if total.keepsPartitions {
 		v.Kept = 0

@@ -41,6 +41,10 @@ func (c *tablePass) notes(r *TableReport) {
 	if r.trimmed > 0 {
 		note("%d rows have trimmed values, which are not in the topic and were not compared (format.oversize)", r.trimmed)
 	}
+	if r.unfit > 0 {
+		note("%d rows have values that their schema cannot express, so consumers read null "+
+			"(see docs/reference/formats.md#values-that-a-schema-cannot-express)", r.unfit)
+	}
 	if r.unsure > 0 {
 		note("%d keys are in the topic but not in the table; they are not counted as differences, because their "+
 			"records may belong to another table or connector", r.unsure)

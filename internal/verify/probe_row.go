@@ -110,7 +110,7 @@ const (
 	Unsettled  Verdict = iota // the key was written or read again during the comparison
 	Equal                     // also if there is neither a row nor a record that keeps it alive
 	EqualSoFar                // some large values are in none of the records
-	Trimmed                   // Equal, except for values that were too large to be sent
+	Trimmed                   // Equal, except for values that were too large, or do not fit the schema
 	Missing
 	Extra // the row is gone, but its last record is no delete
 	Differing
@@ -186,7 +186,7 @@ func (t *TableReport) verdict() Verdict {
 		return EqualSoFar
 	case t.unknown > 0:
 		return MayBeGone
-	case t.trimmed > 0:
+	case t.trimmed+t.unfit > 0:
 		return Trimmed
 	}
 	return Equal

@@ -85,6 +85,7 @@ type TableReport struct {
 	partial     bool  // some columns were not compared
 	defaulted   int64
 	trimmed     int64 // rows whose largest values are not in the topic
+	unfit       int64 // rows with a value that the schema cannot express; the pass over all keys counts them
 	unsure      int64 // keys without a row whose last record has flagUnsure
 	gone        int64 // keyless: rows in the topic that are no longer in the table
 	history     int64 // outbox: like unverified, but known to be from no gap

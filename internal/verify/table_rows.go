@@ -137,6 +137,7 @@ func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bo
 		if !c.sample.offer(hash) || !c.only.has(hash) {
 			return nil
 		}
+		c.countUnfit(leftOut)
 		return c.put(hash, row{key: whole, recent: c.recent})
 	}
 	if c.value, err = c.form.AppendKey(c.value[:0], tuple); err != nil {
@@ -149,12 +150,20 @@ func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bo
 	}
 	r := row{key: c.value, id: c.rowID(tuple), leftOut: leftOut, recent: c.recent}
 	if c.value, err = c.form.AppendRow(c.value, tuple); err == nil {
+		c.countUnfit(leftOut)
 		value := withTrimmed(c.value[n:], c.form.Trimmed())
 		r.value = c.digest(&c.hashed, c.auditRow(c.spelling.row(&c.spelled, value)))
 	} else if err := c.unencodable(err); err != nil || c.audit == nil { // an audit must not take its key for extra
 		return err
 	}
 	return c.put(hash, r)
+}
+
+// countUnfit counts the row that was encoded last, if its record has null in place of a value.
+func (c *tablePass) countUnfit(leftOut bool) {
+	if c.form.Unfit() && !leftOut {
+		c.report.unfit++
+	}
 }
 
 // limitValues keeps the values that can never fit the topic from being encoded, which takes many times their size.

@@ -374,7 +374,7 @@ func TestIntervalsComeBackAsTheyWere(t *testing.T) {
 func TestDomainsAndFieldsHaveTheirOwnModifiers(t *testing.T) {
 	price := &Type{Name: "price", Kind: KindDomain, Base: builtinNamed("numeric"), Mod: numericMod(12, 2)}
 	dear := &Type{Name: "dear", Kind: KindDomain, Base: price, Mod: NoMod}
-	row := &Type{Name: "row", Kind: KindComposite, Fields: []Field{{"a", builtinNamed("numeric"), numericMod(5, 1)}, {"b", dear, NoMod}, {"c", builtinNamed("bit"), 1}}}
+	row := &Type{Name: "row", Kind: KindComposite, Fields: []Field{{"a", builtinNamed("numeric"), numericMod(5, 1), 0}, {"b", dear, NoMod, 0}, {"c", builtinNamed("bit"), 1, 0}}}
 	var e Encoder
 	got, err := e.Debezium(&Type{Kind: KindArray, Elem: row}, NoMod, resolved(t, Debezium{}))(nil, []byte(`{"(1.5,1.50,1)"}`))
 	if want := `[{"a":"Dw==","b":"AJY=","c":true}]`; string(got) != want || err != nil {

@@ -155,9 +155,9 @@ func TestArraysComeBackAsTheyWere(t *testing.T) {
 }
 
 func TestCompositesWithinArraysWithinCompositesComeBackAsTheyWere(t *testing.T) {
-	inner := &Type{Name: "inner", Kind: KindComposite, Delim: ',', Fields: []Field{{"a", Builtin(25), NoMod}, {"b", Builtin(25), NoMod}}}
+	inner := &Type{Name: "inner", Kind: KindComposite, Delim: ',', Fields: []Field{{"a", Builtin(25), NoMod, 0}, {"b", Builtin(25), NoMod, 0}}}
 	array := &Type{Name: "_inner", Kind: KindArray, Delim: ',', Elem: inner}
-	outer := &Type{Name: "outer", Kind: KindComposite, Delim: ',', Fields: []Field{{"x", Builtin(25), NoMod}, {"y", array, NoMod}, {"z", inner, NoMod}}}
+	outer := &Type{Name: "outer", Kind: KindComposite, Delim: ',', Fields: []Field{{"x", Builtin(25), NoMod, 0}, {"y", array, NoMod, 0}, {"z", inner, NoMod, 0}}}
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func() (string, any) {
 			f := []any{element().Draw(t, "a"), element().Draw(t, "b")}

@@ -35,7 +35,7 @@ func mustTypes(t testing.TB) *Resolver {
 	var r Resolver
 	r.Add(
 		TypeRow{OID: oidAddr, Schema: "public", Name: "addr", Class: 'c', Delim: ',', Fields: []FieldRow{
-			{"street", 25, NoMod}, {"no", 23, NoMod}, {"price", 1700, NoMod}, {"at", 1184, NoMod}, {"tags", 1009, NoMod}}},
+			{"street", 25, NoMod, 0}, {"no", 23, NoMod, 0}, {"price", 1700, NoMod, 0}, {"at", 1184, NoMod, 0}, {"tags", 1009, NoMod, 0}}},
 		TypeRow{OID: oidAddrArray, Schema: "public", Name: "_addr", Class: 'b', Delim: ',', Elem: oidAddr},
 		TypeRow{OID: oidMood, Schema: "public", Name: "mood", Class: 'e', Delim: ','},
 		TypeRow{OID: oidMoodArray, Schema: "public", Name: "_mood", Class: 'b', Delim: ',', Elem: oidMood},
@@ -44,7 +44,7 @@ func mustTypes(t testing.TB) *Resolver {
 		TypeRow{OID: oidHstore, Schema: "ext", Name: "hstore", Class: 'b', Delim: ','},
 		TypeRow{OID: oidHstoreArray, Schema: "ext", Name: "_hstore", Class: 'b', Delim: ',', Elem: oidHstore},
 		TypeRow{OID: oidPerson, Schema: "public", Name: "person", Class: 'c', Delim: ',', Fields: []FieldRow{
-			{`na"me`, 25, NoMod}, {"home", oidAddr, NoMod}, {"others", oidAddrArray, NoMod}, {"more", oidHstore, NoMod}}},
+			{`na"me`, 25, NoMod, 0}, {"home", oidAddr, NoMod, 0}, {"others", oidAddrArray, NoMod, 0}, {"more", oidHstore, NoMod, 0}}},
 		TypeRow{OID: oidEmpty, Schema: "public", Name: "nothing", Class: 'c', Delim: ','},
 		TypeRow{OID: oidIntsDomain, Schema: "public", Name: "ints", Class: 'd', Delim: ',', Base: 1007, Mod: NoMod},
 		TypeRow{OID: oidIntsDomainArray, Schema: "public", Name: "_ints", Class: 'b', Delim: ',', Elem: oidIntsDomain},

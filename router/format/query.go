@@ -52,7 +52,7 @@ SELECT t.oid, n.nspname, t.typname, t.typtype, t.typdelim,
        t.typbasetype,
        CASE WHEN t.typtype = 'c' THEN
          (SELECT pg_catalog.json_agg(pg_catalog.json_build_object('name', a.attname, 'oid', a.atttypid::pg_catalog.int8,
-           'mod', a.atttypmod) ORDER BY a.attnum)
+           'mod', a.atttypmod, 'dimensions', a.attndims) ORDER BY a.attnum)
             FROM pg_catalog.pg_attribute a
            WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped)
        END,
@@ -122,6 +122,8 @@ type FieldRow struct {
 	Name string `json:"name"`
 	OID  uint32 `json:"oid"`
 	Mod  int32  `json:"mod"`
+
+	Dimensions int `json:"dimensions"`
 }
 
 func (r TypeRow) equal(o TypeRow) bool {

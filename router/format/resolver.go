@@ -127,11 +127,11 @@ func (r *Resolver) build(oid uint32, parents []uint32) *Type {
 	case row.Class == 'c':
 		t.Kind, t.Altered = KindComposite, row.Altered
 		for _, f := range row.Fields {
-			t.Fields = append(t.Fields, Field{Name: f.Name, Type: r.build(f.OID, parents), Mod: f.Mod})
+			t.Fields = append(t.Fields, r.buildField(f, parents))
 		}
 		t.Row = r.buildRow(row.Row, parents)
 	case row.Class == 'd':
-		t.Kind, t.Base, t.Mod = KindDomain, r.build(row.Base, parents), row.Mod
+		t.Kind, t.Base, t.Mod, t.Dimensions = KindDomain, r.build(row.Base, parents), row.Mod, row.Row.Dimensions
 	default:
 		t.Kind, t.Labels = simpleKind(row), row.Labels
 		if row.Row.Bounds != 0 {
@@ -140,6 +140,10 @@ func (r *Resolver) build(oid uint32, parents []uint32) *Type {
 	}
 	r.types[oid] = t
 	return t
+}
+
+func (r *Resolver) buildField(row FieldRow, parents []uint32) Field {
+	return Field{Name: row.Name, Type: r.build(row.OID, parents), Mod: row.Mod, Dimensions: row.Dimensions}
 }
 
 // simpleKind returns the kind of a type without components. hstore has no fixed OID or schema. Its name is reliable

@@ -48,7 +48,7 @@ func TestResolverPutsTypesTogether(t *testing.T) {
 func TestTypesThatContainThemselvesEnd(t *testing.T) {
 	var r Resolver
 	r.Add(
-		TypeRow{OID: 20001, Schema: "s", Name: "a", Class: 'c', Fields: []FieldRow{{"b", 20002, NoMod}, {"n", 23, NoMod}}},
+		TypeRow{OID: 20001, Schema: "s", Name: "a", Class: 'c', Fields: []FieldRow{{"b", 20002, NoMod, 0}, {"n", 23, NoMod, 0}}},
 		TypeRow{OID: 20002, Schema: "s", Name: "_a", Class: 'b', Elem: 20003},
 		TypeRow{OID: 20003, Schema: "s", Name: "d", Class: 'd', Base: 20001},
 	)
@@ -88,7 +88,7 @@ func TestAddTellsWhetherTypesChanged(t *testing.T) {
 	if r.Type(oidAddrArray) != before {
 		t.Error("the pointer changed without a change")
 	}
-	row.Fields = append(slices.Clone(row.Fields), FieldRow{"zip", 25, NoMod})
+	row.Fields = append(slices.Clone(row.Fields), FieldRow{"zip", 25, NoMod, 0})
 	if !r.Add(row) {
 		t.Error("a new field is no change")
 	}
@@ -136,8 +136,8 @@ func TestParseTypeRow(t *testing.T) {
 	good := append(row("20000", "public", "addr", "c", ",", "0", "0"), []byte(`[{"name" : "a\"b", "oid" : 25, "mod" : 9}]`), []byte("-1"), nil, []byte("4294967300"),
 		[]byte(`{"relation" : 19999, "kin" : [7], "changing" : false, "attributes" : [{"name" : "a\"b", "oid" : 25, "mod" : 9, "dropped" : false, "since" : 4294967300}]}`))
 	got, err := ParseTypeRow(good)
-	want := TypeRow{OID: 20000, Schema: "public", Name: "addr", Class: 'c', Delim: ',', Fields: []FieldRow{{`a"b`, 25, 9}}, Mod: NoMod, Altered: 4294967300,
-		Row: RowTypeRow{Relation: 19999, Related: []uint32{7}, Attributes: []AttributeRow{{FieldRow: FieldRow{`a"b`, 25, 9}, Since: 4294967300}}}}
+	want := TypeRow{OID: 20000, Schema: "public", Name: "addr", Class: 'c', Delim: ',', Fields: []FieldRow{{`a"b`, 25, 9, 0}}, Mod: NoMod, Altered: 4294967300,
+		Row: RowTypeRow{Relation: 19999, Related: []uint32{7}, Attributes: []AttributeRow{{FieldRow: FieldRow{`a"b`, 25, 9, 0}, Since: 4294967300}}}}
 	if err != nil || !got.equal(want) {
 		t.Errorf("got %+v, %v", got, err)
 	}

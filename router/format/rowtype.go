@@ -54,7 +54,8 @@ type RowTypeRow struct {
 	Related    []uint32       `json:"kin"`
 	Attributes []AttributeRow `json:"attributes"`
 	Changing   bool           `json:"changing"`
-	Bounds     uint32         `json:"bounds"` // subtype of a range or multirange
+	Bounds     uint32         `json:"bounds"`     // subtype of a range or multirange
+	Dimensions int            `json:"dimensions"` // of a domain over an array
 }
 
 // AttributeRow is the catalog row of an Attribute.
@@ -66,7 +67,7 @@ type AttributeRow struct {
 }
 
 func (r RowTypeRow) equal(o RowTypeRow) bool {
-	return r.Relation == o.Relation && r.Changing == o.Changing && r.Bounds == o.Bounds &&
+	return r.Relation == o.Relation && r.Changing == o.Changing && r.Bounds == o.Bounds && r.Dimensions == o.Dimensions &&
 		slices.Equal(r.Related, o.Related) && slices.Equal(r.Attributes, o.Attributes)
 }
 
@@ -75,7 +76,7 @@ func (r *Resolver) buildRow(row RowTypeRow, parents []uint32) RowType {
 	for _, a := range row.Attributes {
 		attribute := Attribute{Dropped: a.Dropped, Since: a.Since, Seen: a.Seen}
 		if !a.Dropped {
-			attribute.Field = Field{Name: a.Name, Type: r.build(a.OID, parents), Mod: a.Mod}
+			attribute.Field = r.buildField(a.FieldRow, parents)
 		}
 		t.Attributes = append(t.Attributes, attribute)
 	}
@@ -91,6 +92,7 @@ const rowColumn = `CASE
          WHEN t.typtype IN ('r', 'm') THEN
            (SELECT pg_catalog.json_build_object('bounds', r.rngsubtype::pg_catalog.int8)
               FROM pg_catalog.pg_range r WHERE t.oid IN (r.rngtypid, r.rngmultitypid) AND r.rngsubtype >= 10000)
+         WHEN t.typndims > 1 THEN pg_catalog.json_build_object('dimensions', t.typndims)
          WHEN t.typtype = 'c' THEN
            (SELECT pg_catalog.json_build_object(
                      'relation', t.typrelid::pg_catalog.int8,
@@ -110,7 +112,7 @@ const rowColumn = `CASE
                      'attributes', pg_catalog.json_agg(pg_catalog.json_build_object(
                        'name', CASE WHEN a.attisdropped THEN '' ELSE a.attname END,
                        'oid', a.atttypid::pg_catalog.int8, 'mod', a.atttypmod, 'dropped', a.attisdropped,
-                       'since', a.since) ORDER BY a.attnum))
+                       'dimensions', a.attndims, 'since', a.since) ORDER BY a.attnum))
               FROM (SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())
                   ::pg_catalog.text::pg_catalog.int8 AS xid) next
              CROSS JOIN LATERAL (

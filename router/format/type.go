@@ -39,6 +39,8 @@ type Type struct {
 	Base   *Type   // KindDomain; may itself be a domain
 	Mod    int32   // KindDomain: the modifier for Base (like pg_attribute.atttypmod), or NoMod
 	Fields []Field // KindComposite, in order, without dropped ones
+	// Dimensions is, for a KindDomain over an array, the number that it declares.
+	Dimensions int
 	// Altered is, for KindComposite, the newest transaction that changed its attributes after creation. It is zero
 	// if there is none, and Altering while one is in progress. Older values may have different fields, which the
 	// catalog no longer describes.
@@ -64,6 +66,8 @@ type Field struct {
 	Name string
 	Type *Type
 	Mod  int32 // pg_attribute.atttypmod, NoMod for none
+	// Dimensions is the number that an array declares. PostgreSQL does not enforce it.
+	Dimensions int
 }
 
 // moneyOID is the OID of money, which pgtype does not define.

@@ -90,6 +90,11 @@ func (d *Decoder) appendPayload(dst, data []byte) (_ []byte, ok bool) {
 	return p.out, !p.bad
 }
 
+// ReplaceColumns returns a copy of a decoded value with other JSON for some columns, by their paths in OverflowHeader.
+func ReplaceColumns(value []byte, columns map[string]json.RawMessage) []byte {
+	return restore(nil, value, "", columns)
+}
+
 // restore appends the valid JSON in value, with its null columns replaced by those of the overflow.
 func restore(dst, value []byte, prefix string, columns map[string]json.RawMessage) []byte {
 	for isObject := value[0] == '{'; isObject && len(value) > 1 && value[1] == '"'; {

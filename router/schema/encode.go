@@ -53,6 +53,9 @@ func (e *Encoder) Encode(c *Codec, value []byte) (data, overflow []byte, err err
 	return e.out, e.overflow, nil
 }
 
+// Overflow returns the value of OverflowHeader from the last Encode.
+func (e *Encoder) Overflow() []byte { return e.overflow }
+
 func (e *Encoder) value(t *Type) bool {
 	if len(e.in) > 0 && e.in[0] == 'n' && valueLength(e.in) == len("null") && (t.Optional || t.logical != logicalJSON) {
 		e.in = e.in[len("null"):]

@@ -188,6 +188,24 @@ func Plain(name string, pg *format.Type, mod int32) *Type {
 	return t
 }
 
+// Nest adds a level to the arrays in t for each declared dimension after the first. t describes a value of pg.
+func (t *Type) Nest(pg *format.Type, dimensions int) {
+	switch {
+	case pg == nil:
+	case pg.Kind == format.KindDomain:
+		t.Nest(pg.Base, max(dimensions, pg.Dimensions))
+	case pg.Kind == format.KindArray:
+		t.Items.Nest(pg.Elem, 0)
+		for range dimensions - 1 {
+			t.Items = &Type{Kind: "array", Items: t.Items}
+		}
+	case pg.Kind == format.KindComposite:
+		for i, f := range pg.Fields {
+			t.Fields[i].Nest(f.Type, f.Dimensions)
+		}
+	}
+}
+
 // validDecimal reports whether both Avro and PostgreSQL allow a decimal of this size.
 func validDecimal(precision, scale int) bool {
 	return 0 < precision && precision <= 1000 && 0 <= scale && scale <= precision

@@ -82,8 +82,8 @@ func (t *rowTarget) explain(verdict verify.Verdict, columns []string) outcome {
 		return outcome{result: Delivered, reason: "the records that were read lack some unchanged values, so those " +
 			"were not compared"}
 	case verify.Trimmed:
-		return outcome{Delivered, "the topic lacks the row's largest values, because the record was too large " +
-			"(format.oversize)", "if consumers need those values, see: " + problem.Run("walrelay status -c FILE")}
+		return outcome{Delivered, "the topic lacks some of the row's values, because they are too large " +
+			"(format.oversize), or their schema cannot express them", "if consumers need those values, see: " + problem.Run("walrelay status -c FILE")}
 	case verify.Missing:
 		return outcome{Missing, t.whyMissing() + warnings, t.repair()}
 	case verify.Extra:

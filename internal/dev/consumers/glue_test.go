@@ -4,6 +4,7 @@ package consumers
 
 import (
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -42,5 +43,10 @@ func TestAnotherLibraryDecodesTheRecordsOfGlue(t *testing.T) {
 		"kind": "glue", "region": "eu-west-1", "registry": "shop", "url": url, "compatibility": "BACKWARD_TRANSITIVE",
 	}}}, url)
 	s.expectTables(t, s.runConsumer(t, python, "python3", testdata(t, "client.py"), "glue"), "glue")
-	run(t, harness.Binary(t), "verify", "-c", s.files["glue"])
+	// A decimal NaN is null in Avro, so its table is compared only in part. A difference has the exit code 3.
+	verify := exec.CommandContext(t.Context(), harness.Binary(t), "verify", "-c", s.files["glue"])
+	out, err := verify.CombinedOutput()
+	if verify.ProcessState.ExitCode() != 4 || !strings.Contains(string(out), "their schema cannot express") {
+		t.Errorf("verify: %v\n%s", err, out)
+	}
 }

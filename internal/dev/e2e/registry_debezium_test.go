@@ -96,5 +96,5 @@ func compareAvro(t *testing.T, theirs []avroTopic, url string) {
 		}
 	}
 	c.start()
-	c.expectOutput("verify", 0)
+	c.expectOutput("verify", 4, "1 rows have values that their schema cannot express", "1 of 5 tables") // its NaN is null
 }

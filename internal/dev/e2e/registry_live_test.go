@@ -51,7 +51,7 @@ func TestApicurio(t *testing.T) {
 				c.setRegistry(yamlMap{"compatibility": "NONE"})
 			}
 			c.catchUp()
-			c.expectOutput("verify", 0)
+			c.expectOutput("verify", 4, "their schema cannot express")
 		})
 	}
 	t.Run("incompatible", func(t *testing.T) { testIncompatibleSchema(t, url+confluentAPI, func() {}) })
