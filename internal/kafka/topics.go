@@ -387,7 +387,7 @@ func (t *topicState) configure(configs []kmsg.DescribeConfigsResponseResourceCon
 		switch cfg.Name {
 		case "cleanup.policy":
 			t.policy = Policy(*cfg.Value)
-			t.Compacted = t.policy.compacts()
+			t.Compacted = t.policy.Compacts()
 		case "compression.type":
 			recompressed = slices.Contains([]string{"gzip", "snappy", "lz4", "zstd"}, *cfg.Value)
 		case "max.message.bytes":

@@ -136,7 +136,7 @@ func (t *topicState) lacksCompaction(spec TopicSpec) bool {
 	if t.Compacted {
 		return wanted.KeepsKeys()
 	}
-	return wanted.compacts()
+	return wanted.Compacts()
 }
 
 // compactionWarnings names the topics that were altered, or are older than topics.compact-after or their table's key.

@@ -85,10 +85,11 @@ type Policy string
 // PolicyOf returns the policy among a topic's settings.
 func PolicyOf(config map[string]string) Policy { return Policy(config[cleanupPolicy]) }
 
-func (p Policy) compacts() bool { return strings.Contains(string(p), "compact") }
+// Compacts reports whether the policy includes compaction.
+func (p Policy) Compacts() bool { return strings.Contains(string(p), "compact") }
 
 // KeepsKeys reports whether the topic is compacted, and has no retention.
-func (p Policy) KeepsKeys() bool { return p.compacts() && !strings.Contains(string(p), "delete") }
+func (p Policy) KeepsKeys() bool { return p.Compacts() && !strings.Contains(string(p), "delete") }
 
 // Policies returns the policies that the brokers show, and a topic whose policy has changed since Ensure added it, or "".
 // Any goroutine may call it.
@@ -104,7 +105,7 @@ func (c *Topics) Policies(ctx context.Context, names []string) (_ map[string]Pol
 		if t == nil || t.policy == "" {
 			continue
 		}
-		if t.policy.compacts() != p.compacts() || t.policy.KeepsKeys() != p.KeepsKeys() {
+		if t.policy.Compacts() != p.Compacts() || t.policy.KeepsKeys() != p.KeepsKeys() {
 			changed = name
 		}
 	}

@@ -177,6 +177,7 @@ func (w *Watch) compare(ctx context.Context, names []string) (outdated error) {
 	}
 	w.adopting = false
 	w.report(gapstate.Incident{Fact: cluster})
+	w.noteCompaction(ctx, names)
 	return outdated
 }
 

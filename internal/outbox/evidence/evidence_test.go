@@ -43,6 +43,21 @@ func TestATopicIsCompleteFromItsLatestCut(t *testing.T) {
 	}
 }
 
+func TestNoRetentionProvesAnEventFromBeforeACompaction(t *testing.T) {
+	now := time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
+	ago := func(hours time.Duration) time.Time { return now.Add(-hours * time.Hour) }
+	for name, topic := range map[string]Topic{
+		"uncut":   {Uncut: true, First: now, Complete: now, Keeps: 168 * time.Hour},
+		"cut":     {Complete: ago(50), Keeps: 168 * time.Hour},
+		"emptied": {Complete: now, Keeps: 168 * time.Hour},
+	} {
+		once := topic.Since(ago(10), now)
+		if once.HasAllSince(ago(11), now) || !once.HasAllSince(ago(4), now) || topic.Since(time.Time{}, now) != topic {
+			t.Errorf("%s: got %+v", name, once)
+		}
+	}
+}
+
 func TestAfterAFillOnlyAColumnThatWasCompleteShowsTheRowsOfAGap(t *testing.T) {
 	now := time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
 	ago := func(hours time.Duration) time.Time { return now.Add(-hours * time.Hour) }

@@ -13,7 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
-// Topic is what an event topic still has.
+// Topic is what an event topic still has. It describes the shortest partition, because a key may have had any of them.
 type Topic struct {
 	Uncut     bool // it has lost no record, as far as it shows
 	Compacted bool
@@ -53,6 +53,19 @@ func (f TopicFacts) Describe(now time.Time) Topic {
 	if !f.Recreated {
 		t.Keeps = keptFor(f.Config)
 	}
+	return t
+}
+
+// Since returns t for a topic that may lack the events from before a time, because it was compacted or they went to
+// another topic. A zero time changes nothing.
+func (t Topic) Since(at, now time.Time) Topic {
+	if at.IsZero() {
+		return t
+	}
+	if t.Uncut || at.After(t.Complete) {
+		t.Complete = at
+	}
+	t.Uncut, t.Keeps = false, min(t.Keeps, now.Sub(at))
 	return t
 }
 
