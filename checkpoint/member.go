@@ -30,6 +30,8 @@ type Member struct {
 	Began CatalogPoll
 	// Sender is the table that has had the last event under this name, if that is another one than OID.
 	Sender uint32
+	// ChangesRows means that the application changes rows of the outbox in the transaction that inserts them.
+	ChangesRows bool
 	// Asked names the last rows that have waited because of what the catalog showed. FORMAT.md describes it.
 	Asked string
 	// LeftOut lists the last inserts that the operator has called copies.
@@ -178,6 +180,7 @@ func appendMember(dst []byte, m Member) []byte {
 	dst = optional(dst, "events", m.EventsFrom, appendChangeID)
 	dst = optional(dst, "began", m.Began, appendPoll)
 	dst = optional(dst, "sender", m.Sender, appendNumber)
+	dst = optional(dst, "changes_rows", m.ChangesRows, strconv.AppendBool)
 	dst = optional(dst, "asked", m.Asked, appendString)
 	dst = optionalList(dst, "left_out", m.LeftOut, appendLeftOut)
 	dst = optional(dst, "topic", m.Topic.Name, appendString)
@@ -282,6 +285,7 @@ type memberRecord struct {
 	UnpolledColumns map[string]jsonLSN `json:"unpolled_columns"`
 	Rewriter        uint32             `json:"rewriter"`
 	Sender          uint32             `json:"sender"`
+	ChangesRows     bool               `json:"changes_rows"`
 	Asked           string             `json:"asked"`
 	LeftOut         []leftOutRecord    `json:"left_out"`
 
@@ -350,7 +354,7 @@ func membersOf(records map[string]*memberRecord, version string) (map[string]Mem
 			m.Wrote = &Written{OID: w.OID, Key: w.Key.key(), Implied: w.Implied}
 		}
 		var err error
-		m.Sender, m.Asked = r.Sender, r.Asked
+		m.Sender, m.Asked, m.ChangesRows = r.Sender, r.Asked, r.ChangesRows
 		if m.LeftOut, err = leftOutOf(r.LeftOut); err == nil && r.EventsFrom != nil {
 			m.EventsFrom, err = changeID(r.EventsFrom)
 		}

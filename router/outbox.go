@@ -64,6 +64,15 @@ func (r *Router) OutboxUses(rel *replication.Relation) (map[string][]string, err
 	return p.outbox.Uses(), nil
 }
 
+// EventUses is OutboxUses for the columns of a streamed insert. It is nil for an invalid row, and Route has the error.
+func (r *Router) EventUses(c *replication.Change) map[string][]string {
+	p, err := r.plan(c)
+	if err != nil || p.outbox == nil {
+		return nil
+	}
+	return p.outbox.Uses()
+}
+
 // HasBinaryKey reports whether the events of an outbox table have the bytes of a bytea column as their keys.
 func (r *Router) HasBinaryKey(rel *replication.Relation) (bool, error) {
 	p, err := r.newPlan(&replication.Change{Relation: rel})

@@ -1,8 +1,10 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
@@ -16,8 +18,8 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
-// Inserts decides which streamed inserts into an outbox are no events, because they are copies. It belongs to the
-// goroutine of Router and Conn.
+// Inserts decides which streamed inserts into an outbox are no events, because they are copies, and gives the others
+// their committed values. It belongs to the goroutine of Router and Conn.
 type Inserts struct {
 	Skip    map[string]bool // by entry: marked-inserts is skip
 	Router  *router.Router
@@ -28,12 +30,17 @@ type Inserts struct {
 	Skipped *prometheus.CounterVec // by table; may be nil
 	Logger  zerolog.Logger
 
+	Preview   *replication.Previewer // lets one query read the rows of many inserts
+	Pending   *Pending               // keeps the warnings about changed rows; may be nil
 	Incidents *gapstate.Inbox
 	// Questions is nil for WAL that is read again. Members then has the answers.
 	Questions *Questions
 
 	tables  map[uint32]*insertedTable
 	leftOut map[uint32][]checkpoint.LeftOut // that of Members, by OID, because a table may have been renamed since
+
+	rows        insertedRows
+	samplesFrom time.Time
 }
 
 // Fate is what becomes of an insert.
@@ -51,6 +58,7 @@ type insertedTable struct {
 	Table
 	rel    *replication.Relation
 	column int // of the mark in rel, or -1
+	rewrites
 
 	xid     checkpoint.XID // of the last marked row
 	whySent string         // for that transaction; empty if its mark is the writer's
@@ -58,7 +66,7 @@ type insertedTable struct {
 	sentLog, skippedLog connect.LogLimiter
 }
 
-// Decide returns the fate of a streamed change, or a *waiting.Error. m may be nil.
+// Decide returns the fate of a streamed change, or a *waiting.Error. It may change the values of an event. m may be nil.
 func (m *Inserts) Decide(ctx context.Context, c *replication.Change) (Fate, error) {
 	if m == nil || len(m.Skip) == 0 || c.Op != replication.OpCreate {
 		return Sent, nil
@@ -67,6 +75,14 @@ func (m *Inserts) Decide(ctx context.Context, c *replication.Change) (Fate, erro
 	if err != nil || t.Entry == "" {
 		return Sent, err
 	}
+	fate, err := m.fateOf(ctx, t, c)
+	if fate != Sent || err != nil {
+		return fate, err
+	}
+	return Sent, m.fill(ctx, t, c)
+}
+
+func (m *Inserts) fateOf(ctx context.Context, t *insertedTable, c *replication.Change) (Fate, error) {
 	marked := t.isMarked(c)
 	if marked && glob.Value(m.Skip, t.Entry) {
 		skip, err := m.skipsMarked(ctx, t, c.Txn)
@@ -118,9 +134,11 @@ func (m *Inserts) table(ctx context.Context, c *replication.Change) (*insertedTa
 			return nil, err
 		}
 		t.Entry = entry.Schema + "." + entry.Table
+		earlier := cmp.Or(m.tables[c.Relation.OID], t)
+		t.readsAll = m.Members[t.Entry].ChangesRows || earlier.readsAll
 	}
 	if m.tables == nil {
-		m.tables = map[uint32]*insertedTable{}
+		m.tables, m.rows.m = map[uint32]*insertedTable{}, m
 	}
 	m.tables[c.Relation.OID] = t
 	return t, nil

@@ -72,7 +72,7 @@ func (p *Pending) Warnings(delivered checkpoint.LSN) (list []problem.Problem) {
 	return list
 }
 
-// addRewritten logs and keeps a table's first warning of Rewrites, for the life of the process.
+// addRewritten logs and keeps a table's first warning about changed rows, for the life of the process.
 func (p *Pending) addRewritten(w problem.Problem, log zerolog.Logger) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -26,6 +26,7 @@ type Questions struct {
 type CopyState interface {
 	Replaced(table string, oid uint32) uint32
 	SetSender(table string, oid uint32)
+	SetChangesRows(table string)
 	Asked(table string) string
 	Ask(table, question string)
 	LeaveOut(table string, rows checkpoint.LeftOut, extends bool)

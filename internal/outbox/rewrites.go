@@ -5,126 +5,152 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/rs/zerolog"
-
+	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
 )
 
-const (
-	// sampleInterval is the minimum pause between two samples of a table. All samples together take at most
-	// 1/pendingShare of the time.
-	sampleInterval = 2 * time.Second
-	// sampleTimeout limits a sample's wait for a lock, or its scan of a table without a key. The stream waits meanwhile.
-	sampleTimeout = 250 * time.Millisecond
-)
+// This file gives an insert the values that its transaction has committed, which the stream lacks after an UPDATE. See
+// "Rows that change after their insert" in DESIGN.md.
 
-// Rewrites notices an application that changes its events after their insert, with an upsert or an ORM's second
-// statement. The stream has no updates of an outbox, and the server's statistics count marks as updates too. So it
-// compares a few streamed inserts with their rows. It belongs to the goroutine of Router and Conn.
-type Rewrites struct {
-	Router  *router.Router
-	Conn    *replication.Conn
-	Pending *Pending // it keeps the warnings
-	Logger  zerolog.Logger
+// sampleInterval is the minimum time between the commits of two samples of a table. Apart from the first sample of each
+// table, they take at most 1/pendingShare of the time.
+const sampleInterval = 2 * time.Second
 
-	pausedUntil time.Time
-	sampledAt   map[uint32]time.Time // by OID
+// rewrites is what Inserts knows about the rows of one version of an outbox.
+type rewrites struct {
+	uses    map[string][]string // see router.Router.EventUses
+	payload int                 // the index of that column, or -1
+	query   rowQuery
+
+	readsAll    bool      // the application changes rows in their own transaction
+	sampled     time.Time // the commit time of the last sample
+	deniedUntil time.Time
 }
 
-// Sample may compare the event of a routed change with its row. Call it before the row is deleted. r may be nil.
-// The caller passes the time, because reading the clock for each insert would take 2% of a backlog's CPU time.
-func (r *Rewrites) Sample(ctx context.Context, c *replication.Change, now time.Time) error {
-	if r == nil || c.Op != replication.OpCreate {
+// isEmpty reports whether a value may be a placeholder: NULL, or nothing or {} as text, JSON or bytea.
+func isEmpty(v replication.Value) bool {
+	switch string(v.Text) {
+	case "", "{}", "null", `""`, `\x`, `\x7b7d`:
+		return true
+	}
+	return false
+}
+
+func (r *rewrites) lacksPayload(row replication.Tuple) bool {
+	return r.payload >= 0 && isEmpty(row[r.payload])
+}
+
+// needsRow reports whether an insert must not be sent without a read of its row.
+func (r *rewrites) needsRow(c *replication.Change) bool { return r.readsAll || r.lacksPayload(c.New) }
+
+// fill replaces the values of an insert that is an event, if its row shows that they are not the committed ones.
+func (m *Inserts) fill(ctx context.Context, t *insertedTable, c *replication.Change) error {
+	if t.uses == nil && !m.findUses(t, c) {
 		return nil
 	}
-	if now.Before(r.pausedUntil) || now.Sub(r.sampledAt[c.Relation.OID]) < sampleInterval {
+	if !t.needsRow(c) {
+		return m.sample(ctx, t, c)
+	}
+	if time.Now().Before(t.deniedUntil) {
 		return nil
 	}
-	if r.sampledAt == nil {
-		r.sampledAt = map[uint32]time.Time{}
-	}
-	r.sampledAt[c.Relation.OID] = now
-	if r.Router.OutboxEntry(c.Relation) == nil { // this is too slow to come first
-		return nil
-	}
-	began := time.Now()
-	column, err := r.changedColumn(ctx, c)
-	r.pausedUntil = began.Add(pendingShare * time.Since(began))
-	name := c.Relation.Schema + "." + c.Relation.Name
+	row, err := m.rows.read(ctx, t, c)
 	switch {
-	case err != nil && r.Conn.IsClosed():
-		return fmt.Errorf("compare an event of %s with its row: %w", name, err)
-	case err != nil: // the table is locked, or may not be read
-		r.Logger.Debug().Err(err).Str("table", name).Msg("cannot compare an event with its row")
-	case column != "":
-		w := problem.ID("outbox-rows-rewritten").About(name, fmt.Sprintf("column %q of a row of outbox %s was changed "+
-			"after its insert; the event has the inserted value, and the change is not sent", column, name))
-		w.Remedy = insertOnce + "; a restart ends this warning"
-		r.Pending.addRewritten(w, r.Logger)
+	case replication.HasCode(err, replication.CodeInsufficientPrivilege):
+		t.deniedUntil = time.Now().Add(sampleInterval)
+		m.warnRewritten(t, fmt.Sprintf("events of outbox %s may lack a payload that was filled after their insert, "+
+			"because the role may not read its rows", t.Entry), "grant SELECT on it, without row-level security")
+	case err != nil:
+		return fmt.Errorf("read the row of an event of %s: %w", t.Entry, err)
+	case row != nil:
+		m.compare(t, c, row)
 	}
 	return nil
 }
 
-// changedColumn returns a column of the event that has another value by now, or "". A row that is gone or not visible
-// yet shows nothing. Neither does NULL, because a relay may clear the payload of a sent row.
-func (r *Rewrites) changedColumn(ctx context.Context, c *replication.Change) (string, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookup.Timeout)
-	defer cancel()
-	uses, err := r.Router.OutboxUses(c.Relation)
-	if err != nil {
-		return "", err
-	}
-	described, err := replication.Describe(ctx, r.Conn, []uint32{c.Relation.OID})
-	if err != nil || described[c.Relation.OID] == nil {
-		return "", err
-	}
-	sql, compared := sampleSQL(c, described[c.Relation.OID], uses)
-	if sql == "" {
-		return "", nil
-	}
-	limit := fmt.Sprintf("SET LOCAL statement_timeout = %d", sampleTimeout.Milliseconds())
-	results, err := replication.TextResults(ctx, r.Conn, limit, sql)
-	if err != nil || len(results[1]) != 1 {
-		return "", err
-	}
-	for i, text := range results[1][0] {
-		if at := compared[i]; text != nil && !bytes.Equal(text, c.New[at].Text) {
-			return c.Relation.Columns[at].Name, nil
-		}
-	}
-	return "", nil
+// findUses reports false if the entry does not fit the row. The router reports that.
+func (m *Inserts) findUses(t *insertedTable, c *replication.Change) bool {
+	t.uses = m.Router.EventUses(c)
+	t.payload = t.columnUsedAs("payload")
+	return t.uses != nil
 }
 
-// sampleSQL returns the query for the row of an insert, or "", and the index in c.New of each value that it selects.
-// table is the present definition. Headers are left out, because an earlier relay may count its attempts in one.
-func sampleSQL(c *replication.Change, table *replication.Relation, uses map[string][]string) (_ string, compared []int) {
-	var selected, match []string
-	for i, column := range table.Columns {
-		at := slices.IndexFunc(c.Relation.Columns, func(streamed replication.Column) bool {
-			return streamed.Name == column.Name && streamed.TypeOID == column.TypeOID
-		})
-		if at < 0 {
-			continue
-		}
-		name, roles := pgx.Identifier{column.Name}.Sanitize(), uses[column.Name]
-		isEventID := isUsedAs(roles, "id") && !isUsedAs(roles, "payload") // a later row may reuse the primary key
+func (t *insertedTable) columnUsedAs(role string) int {
+	return slices.IndexFunc(t.rel.Columns, func(c replication.Column) bool { return isUsedAs(t.uses[c.Name], role) })
+}
+
+// sample compares a few inserts with their rows. It reads the clock only for those, which saves 2% of the CPU time.
+func (m *Inserts) sample(ctx context.Context, t *insertedTable, c *replication.Change) error {
+	isFirst := t.sampled.IsZero()
+	if !isFirst && c.Txn.CommitTime.Sub(t.sampled) < sampleInterval {
+		return nil
+	}
+	t.sampled = c.Txn.CommitTime
+	began := time.Now()
+	isPaused := !isFirst && began.Before(m.samplesFrom)
+	if isPaused || slices.ContainsFunc(c.New, func(v replication.Value) bool { return bigrow.IsCut(v.Text) }) {
+		return nil
+	}
+	row, err := m.rows.sample(ctx, t, c)
+	m.samplesFrom = began.Add(pendingShare * time.Since(began))
+	switch {
+	case err != nil && m.Conn.IsClosed():
+		return fmt.Errorf("compare an event of %s with its row: %w", t.Entry, err)
+	case err != nil: // the table is locked, or may not be read
+		m.Logger.Debug().Err(err).Str("table", t.Entry).Msg("cannot compare an event with its row")
+	case row != nil:
+		m.compare(t, c, row)
+	}
+	return nil
+}
+
+// compare gives an insert the values of its row, unless a later transaction may have changed a full payload.
+func (m *Inserts) compare(t *insertedTable, c *replication.Change, row *storedRow) {
+	isOwn := row.xmin == strconv.FormatUint(uint64(uint32(c.Txn.XID)), 10) // a savepoint has another id, like a later transaction
+	changed := slices.DeleteFunc(slices.Clone(t.query.columns), func(at int) bool {
+		return row.values[at].Kind == c.New[at].Kind && bytes.Equal(row.values[at].Text, c.New[at].Text)
+	})
+	if len(changed) == 0 || t.isOtherRow(c, changed, isOwn) {
+		return
+	}
+	wasFilled := t.lacksPayload(c.New) && slices.Contains(changed, t.payload) && !t.lacksPayload(row.values)
+	for _, at := range changed {
+		name := t.rel.Columns[at].Name
+		showsState := at == t.column || isUsedAs(t.uses[name], "where") && at != t.payload
+		isFilledValue := wasFilled && !showsState
 		switch {
-		case isEventID, slices.Contains(table.PrimaryKey, i):
-			match = append(match, name+" = "+replication.QuoteLiteral(string(c.New[at].Text)))
-		case isUsedAs(roles, "payload", "type", "aggregate_type", "aggregate_id", "partition_key", "key", "topic", "route"):
-			selected, compared = append(selected, name), append(compared, at)
+		case isOwn, isFilledValue:
+			c.New[at] = row.values[at]
+		case row.values[at].Kind == replication.ValueNull: // a relay may clear the payload of a sent row
+		case isUsedAs(t.uses[name], "payload", "type", "aggregate_type", "aggregate_id", "partition_key", "key", "topic", "route"):
+			m.warnRewritten(t, fmt.Sprintf("column %q of a row of outbox %s was changed in a later transaction or a "+
+				"savepoint; the event has the inserted value, and the change is not sent", name, t.Entry), insertOnce)
 		}
 	}
-	if len(selected) == 0 || len(match) == 0 {
-		return "", nil
+	if t.readsAll = t.readsAll || isOwn; isOwn && m.Questions != nil {
+		m.Questions.State.SetChangesRows(t.Entry)
 	}
-	return fmt.Sprintf("SELECT %s FROM %s WHERE %s LIMIT 2", strings.Join(selected, ", "),
-		pgx.Identifier{table.Schema, table.Name}.Sanitize(), strings.Join(match, " AND ")), compared
+}
+
+// isOtherRow reports whether the changed columns show that a later row has reused the key of an insert.
+func (t *insertedTable) isOtherRow(c *replication.Change, changed []int, isOwn bool) bool {
+	return slices.ContainsFunc(changed, func(at int) bool {
+		name := t.rel.Columns[at].Name
+		isEventID := at != t.payload && isUsedAs(t.uses[name], "id")
+		isLater := !isOwn && name == t.Created
+		return !isEmpty(c.New[at]) && (isEventID || isLater)
+	})
+}
+
+func (m *Inserts) warnRewritten(t *insertedTable, text, remedy string) {
+	if m.Pending == nil {
+		return
+	}
+	w := problem.ID("outbox-rows-rewritten").About(t.Entry, text)
+	w.Remedy = remedy + "; a restart ends this warning"
+	m.Pending.addRewritten(w, m.Logger)
 }

@@ -74,8 +74,7 @@ type loopParts struct {
 	tables   *capture.Coordinator
 	marks    *outbox.Tracker
 	standbys *syncrep.Gate
-	inserts  *outbox.Inserts  // may be nil
-	rewrites *outbox.Rewrites // may be nil
+	inserts  *outbox.Inserts // may be nil
 	anchor   func() checkpoint.Anchor
 	retried  retriedEvent
 	late     *undelivered.Sender // may be nil

@@ -336,11 +336,6 @@ func (l *loop) RouteChange(ctx context.Context, c *replication.Change) (routed b
 	if !noEvent && outcome.CompletedRow() {
 		l.tables.RowCompleted(c)
 	}
-	if !noEvent {
-		if err := l.rewrites.Sample(ctx, c, l.now); err != nil {
-			return true, err
-		}
-	}
 	return true, l.marks.Routed(c, noEvent, l.progress())
 }
 

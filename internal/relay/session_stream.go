@@ -85,11 +85,11 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 		router: s.router, tables: tables, marks: marks, anchor: s.anchor.Position, inbox: in, log: s.log,
 		notices:  router.NewNotices(s.router, cp, tables.WithAddedValues(ctx, s.lookup.DescribeColumns)),
 		retried:  newRetriedEvent(s.status.event, cp),
-		rewrites: &outbox.Rewrites{Router: s.router, Conn: s.conn, Pending: s.pending, Logger: s.log},
 		inserts: &outbox.Inserts{
 			Skip: s.o.Router.SkipsMarked, Router: s.router, Conn: s.conn, Lookup: s.lookup, Members: cp.Members,
 			WALEnd: s.facts.Database.WALEnd, Skipped: s.pending.SkippedInserts, Logger: s.log,
 			Incidents: &s.tables.Incidents, Questions: s.questions(ctx, tables.Outboxes()),
+			Preview: s.stream.Previewer(), Pending: s.pending,
 		},
 	}, s.loopConfig(), cp)
 	l.confirm()

@@ -127,7 +127,7 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 	}
 	member.Layouts, member.Marks = old.Layouts, old.Marks
 	member.Repair, member.ReadAt, member.Wrote, member.Guests = old.Repair, old.ReadAt, old.Wrote, old.Guests
-	member.Content, member.Asked, member.LeftOut = old.Content, old.Asked, old.LeftOut
+	member.Content, member.Asked, member.LeftOut, member.ChangesRows = old.Content, old.Asked, old.LeftOut, old.ChangesRows
 	if old.OID != member.OID {
 		member.Audit = auditstate.Decisions(old.Audit)
 		return withSender(member, sender(old))

@@ -39,6 +39,13 @@ func (o *Outboxes) SetSender(table string, oid uint32) {
 	o.members.Edit(table, func(member *checkpoint.Member) { *member = withSender(*member, oid) })
 }
 
+// SetChangesRows sets checkpoint.Member.ChangesRows.
+func (o *Outboxes) SetChangesRows(table string) {
+	if !o.members.Member(table).ChangesRows {
+		o.members.Edit(table, func(member *checkpoint.Member) { member.ChangesRows = true })
+	}
+}
+
 // Asked returns what Ask has stored.
 func (o *Outboxes) Asked(table string) string { return o.members.Member(table).Asked }
 

@@ -50,17 +50,11 @@ func TestARowThatChangesAfterItsInsertIsReportedAndAMarkIsNot(t *testing.T) {
 			}
 			s.running.Kill()
 		}
-		for i, write := range []string{
-			"INSERT INTO outbox (id, aggregate_type) VALUES (3, 'good'); UPDATE outbox SET payload = 'filled' WHERE id = 3",
-			"INSERT INTO outbox VALUES (4, 'good', 'made', 'paid'); COMMIT; INSERT INTO outbox VALUES (4, 'good', 'made', " +
-				"'cancelled') ON CONFLICT (id) DO UPDATE SET payload = excluded.payload",
-		} {
-			s.PG.Exec(write)
-			s.start()
-			s.awaitReported(warning)
-			s.Kafka.WaitCommitted(s.t, s.Name+".good", i+3)
-			s.running.Kill()
-		}
+		s.PG.Exec("INSERT INTO outbox VALUES (3, 'good', 'made', 'paid'); COMMIT; INSERT INTO outbox VALUES (3, 'good', " +
+			"'made', 'cancelled') ON CONFLICT (id) DO UPDATE SET payload = excluded.payload")
+		s.start()
+		s.awaitReported(warning)
+		s.hasPayloads("good", "x x paid")
 	})
 }
 
