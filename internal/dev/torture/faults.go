@@ -100,7 +100,7 @@ func drawActions(p *plan, seed uint64, faults []fault, n int) (actions []action)
 }
 
 func (w *world) inject(a action) {
-	faults := slices.Concat(w.rig.faults(), kafkaChanges(), synchronousFaults())
+	faults := slices.Concat(w.rig.faults(), kafkaChanges(), synchronousFaults(), changedRowFaults())
 	i := slices.IndexFunc(faults, func(f fault) bool { return f.name == a.Fault })
 	if i < 0 {
 		w.fail("rig", "these brokers have no fault %q", a.Fault)

@@ -24,7 +24,9 @@ func outboxFaults() []fault {
 		}},
 		{name: "outbox-column-added", weight: 2, do: addOutboxColumn, fits: mapped},
 		{name: "outbox-column-renamed", weight: 2, do: renameOutboxColumn, fits: mapped},
-		{name: "outbox-replaced", weight: 2, do: replaceOutbox, fits: hasTable},
+		{name: "outbox-replaced", weight: 2, do: replaceOutbox, fits: func(p *plan) bool {
+			return hasTable(p) && !fillsLate(p) // a late payload goes with its table
+		}},
 	}
 }
 

@@ -32,7 +32,7 @@ type options struct {
 	layouts, questions                                  int
 	layout                                              string
 	changes                                             []fault
-	aurora, synchronous                                 bool
+	aurora, synchronous, changedRows                    bool
 	majors, seeds                                       []int
 	bound, duration                                     time.Duration
 	quick, keepGoing, sum, outboxes, lostSlots          bool
@@ -69,6 +69,8 @@ func parseFlags(args []string) (o options, rest []string, err error) {
 	f.BoolVar(&o.lostSlots, "lost-slots", false, "lose the slot twice in each world; pass over the seeds that cannot")
 	f.BoolVar(&o.synchronous, "synchronous", false,
 		"give each world a synchronous standby that lags, fails and is promoted; pass over the seeds that cannot")
+	f.BoolVar(&o.changedRows, "changed-rows", false,
+		"fill payloads after their insert, and copy delivered rows; pass over the seeds that cannot")
 	f.Func("kafka-changes", "changes of Kafka to add to each world that they fit: all, or names separated by commas",
 		func(list string) (err error) {
 			o.changes, err = kafkaChangesNamed(list)
@@ -196,7 +198,7 @@ func (c *campaign) draw(seed uint64, faults []fault) spec {
 	}
 	s := spec{Seed: seed, Postgres: pick(newDice(seed, 0), c.majors...), Kafka: c.kafka, Nodes: c.nodes}
 	s.Restricted = newDice(seed, 20).chance(c.restricted)
-	s.Aurora = c.aurora
+	s.Aurora, s.ChangedRows = c.aurora, c.changedRows
 	if d := newDice(seed, 25); d.chance(c.layouts) {
 		s.Layout = pick(d, strings.Split(c.layout, ",")...)
 	}
@@ -212,11 +214,12 @@ func (c *campaign) draw(seed uint64, faults []fault) spec {
 		s.Actions = withEach(p, newDice(seed, 41), synchronousFaults(), s.Actions)
 	}
 	s.Actions = withEach(p, newDice(seed, 28), c.changes, s.Actions)
+	s.Actions = withEach(p, newDice(seed, 43), changedRowFaults(), s.Actions)
 	s.Actions = withLayoutFaults(p, newDice(seed, 26), faults, s.Actions)
 	return s
 }
 
-// drawFrom returns the first world from a seed on that -outboxes, -lost-slots, -synchronous and -kafka-changes allow.
+// drawFrom returns the first world from a seed on that the flags allow.
 func (c *campaign) drawFrom(seed uint64, faults []fault) spec {
 	for ; ; seed++ {
 		if s := c.draw(seed, faults); c.replayed != nil || c.wants(drawPlan(s, "w")) {
@@ -227,6 +230,9 @@ func (c *campaign) drawFrom(seed uint64, faults []fault) spec {
 
 func (c *campaign) wants(p *plan) bool {
 	if c.outboxes && p.outbox == nil {
+		return false
+	}
+	if c.changedRows && !fillsLate(p) {
 		return false
 	}
 	if c.synchronous && !canHaveSyncStandby(p) {

@@ -22,6 +22,8 @@ type outbox struct {
 	recoverable bool
 	// markless means that it has no column for them.
 	markless bool
+	// late means that some payloads are filled after their insert.
+	late bool
 	// id is the SQL for the id of the event with the stamp n.
 	id     string
 	layout int
@@ -56,9 +58,13 @@ func (o *outbox) emit(d dice, writer int, filler string) string {
 }
 
 func (o *outbox) event(aggregate int, kind, filler string) string {
-	return fmt.Sprintf(`WITH e AS (SELECT n, `+risingUUID+` AS uuid, 'a%d' AS aggregate, '%s' AS kind,
-		json_build_object('at', 'stamp-' || n || '.%[2]s.a%[1]d', 'filler', %[3]s) AS payload FROM oracle.event(%d) n) %s;`,
-		aggregate, kind, filler, o.Tag, o.insert)
+	columns := fmt.Sprintf("n, %s AS uuid, 'a%d' AS aggregate, '%s' AS kind", risingUUID, aggregate, kind)
+	payload := fmt.Sprintf("json_build_object('at', 'stamp-' || n || '.%s.a%d', 'filler', %s)", kind, aggregate, filler)
+	placeholders := []string{"'{}'", "NULL", ""}
+	if placeholder := placeholders[aggregate/writers%len(placeholders)]; o.late && placeholder != "" {
+		return o.lateEvent(columns, payload, placeholder)
+	}
+	return fmt.Sprintf("WITH e AS (SELECT %s, %s AS payload FROM oracle.event(%d) n) %s;", columns, payload, o.Tag, o.insert)
 }
 
 // missesEvents reports whether events that the stream has missed may not have been read yet.
@@ -96,6 +102,9 @@ func (p *plan) drawOutbox() {
 		p.drawAfter(o, entry)
 		if entry["after"] == "mark" { // the workload sets no marks, so nothing may be skipped
 			entry["marked-inserts"] = "skip"
+		}
+		if p.changedRows {
+			p.drawChangedRows(o, entry)
 		}
 		if p.chance(20) {
 			entry["table"] = "app.outb*"

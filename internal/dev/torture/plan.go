@@ -46,9 +46,11 @@ type plan struct {
 	later  []*outbox // those that faults have added
 	tags   int64     // handed out so far
 
-	layout  string    // as in spec
-	tenancy tenancy   // zero unless that is tenantLayout
-	tenants []*outbox // those that are in use
+	layout string // as in spec
+
+	changedRows bool      // as in spec
+	tenancy     tenancy   // zero unless that is tenantLayout
+	tenants     []*outbox // those that are in use
 
 	polling, messages, signals bool
 	// publication is "" for a managed one, otherwise what it is FOR: "ALL TABLES" or "TABLE".
@@ -121,6 +123,7 @@ func (p *plan) publicationName() string { return p.get("source.publication", "wa
 // drawPlan draws everything but the addresses of the servers.
 func drawPlan(s spec, name string) *plan {
 	p := &plan{dice: newDice(s.Seed, 1), name: name, major: s.Postgres, instances: 1, config: section{"name": name}}
+	p.changedRows = s.ChangedRows
 	p.fake = fakeSpec{nodes: pick(p.dice, 1, 1, 3), old: p.chance(50), acls: p.chance(40) && s.Kafka == fakeKafka}
 	if p.chance(20) {
 		p.instances = 2

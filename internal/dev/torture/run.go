@@ -31,7 +31,8 @@ type spec struct {
 	Restricted bool `json:"restricted,omitempty"` // see restrictions
 	Aurora     bool `json:"aurora,omitempty"`     // see hosting.Aurora
 
-	Layout string `json:"layout,omitempty"` // one of teamLayouts, or ""
+	Layout      string `json:"layout,omitempty"` // one of teamLayouts, or ""
+	ChangedRows bool   `json:"changed_rows,omitempty"`
 
 	Synchronous string `json:"synchronous,omitempty"` // synchronous_standby_names
 }

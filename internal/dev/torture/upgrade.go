@@ -22,7 +22,9 @@ func laterKeys(seed uint64) []string {
 }
 
 // upgradable reports whether a world may begin with the last release, which sends pooled ids out of order.
-func upgradable(p *plan) bool { return streams(p) && p.restricted == nil && p.layout == "" }
+func upgradable(p *plan) bool {
+	return streams(p) && p.restricted == nil && p.layout == "" && !fillsLate(p)
+}
 
 // withUpgrade puts an upgrade among the first actions. Only faults of delivery stay before it, because the release has
 // faults in its repairs that are corrected since.
