@@ -354,6 +354,7 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	g.members.Checkpoint(cp)
 	g.partitions.Checkpoint(cp) // it needs the members' LastPoll
 	g.proofs.Store(g.detector.View())
+	g.gaps.addNames(cp.Members)
 	g.gaps.advance(cp.Position.LSN)
 	g.bindings.checkpoint(cp)
 	cp.NewKeyPartitions, g.gaps.keyPartitions = g.gaps.keyPartitions, nil

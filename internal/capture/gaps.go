@@ -26,6 +26,8 @@ type gaps struct {
 	caughtUpAt checkpoint.LSN
 	sending    int // how many of the pending incidents the last checkpoint has
 	added      int // how many of them state has
+
+	hasAllNames bool // see addNames
 	// keyPartitions is the next checkpoint's NewKeyPartitions.
 	keyPartitions map[string]int32
 }

@@ -105,6 +105,7 @@ func (s *session) followRenames(ctx context.Context) error {
 		if _, isMember := s.Live.Members[name]; !isMember && glob.Any(s.o.Publications.Outbox, name) {
 			s.Live.Members[name] = s.Live.Members[former]
 			delete(s.Live.Members, former)
+			s.facts.State.UseNames(name, []string{former}, func(string) bool { return false }, time.Now())
 			if i := slices.Index(s.facts.State.Transient, former); i >= 0 {
 				s.facts.State.Transient[i] = name
 			}

@@ -135,8 +135,7 @@ SELECT coalesce(max(pg_catalog.pg_relation_size(relid)), 0) / pg_catalog.current
 }
 
 // isNew reports whether a row was inserted after the floor. A new xmin may also come from a mark, or from a frozen row
-// of an earlier epoch. Where delivered rows stay unmarked, an update or a rewrite causes one too, so it is enough for a
-// report but not for sending an event.
+// of an earlier epoch. An update or a rewrite causes one too, so it is enough for a report but not for sending an event.
 func (c *tablePass) isNew(tuple replication.Tuple) bool {
 	e := &c.events
 	switch {
@@ -144,11 +143,13 @@ func (c *tablePass) isNew(tuple replication.Tuple) bool {
 		return false
 	case c.audit.outbox.serial:
 		return true
+	case c.audit.task.Repair:
+		return false
 	case e.mark >= 0 && tuple[e.mark].Kind == replication.ValueText &&
 		(e.table.Values == nil || e.table.IsPublished(string(tuple[e.mark].Text))):
 		return false
 	}
-	return c.mvcc.Xmax < 1<<32 && !c.audit.task.Repair || c.o.After.Of(c.table.String()) != outbox.Keep
+	return c.mvcc.Xmax < 1<<32 || c.o.After.Of(c.table.String()) != outbox.Keep
 }
 
 // mayLackEvent reports whether a row needs no event in its topic. older is the verdict of verify.

@@ -17,13 +17,10 @@ func (c *tablePass) notes(r *TableReport) {
 			"first start are not in the topic; walrelay snapshot reads them")
 	}
 	switch {
-	case c.deleted && c.table.Outbox && r.Missing > 0 && !c.events.expiry.hasJudged():
-		note("retention has deleted events, so those that are missing may have been delivered; if you insert their " +
-			"rows again or read the table, consumers may get them twice; --repair sends none of them")
 	case r.unknown > 0:
 		note("%d rows are equal, and %d are not known: retention has deleted records, so a new consumer lacks those "+
 			"rows or some of their values", r.Equal, r.unknown)
-	case c.deleted && !c.table.Outbox:
+	case c.deleted:
 		note("the topic no longer begins at offset 0: retention has deleted records")
 	}
 	c.noteDecisions(r, note)

@@ -194,9 +194,6 @@ func readEvents(ctx context.Context, c *tablePass, topic string, handle func(*kg
 	if err != nil {
 		return err
 	}
-	for _, offset := range start {
-		c.deleted = c.deleted || offset > 0
-	}
 	if err := c.Topics.Read(ctx, topic, start, end, withoutForeign(c.owner, c.decoded(ctx, handle))); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/evidence"
@@ -29,7 +30,7 @@ type eventExpiry struct {
 
 	gap       stale.Window // zero if none is known
 	allGaps   bool         // it covers every warning about missing events
-	untouched bool         // nothing shows that more than an insert has given a row an xmin in the gap
+	untouched bool         // nothing shows that more than an insert has given a row an xmin in the gap; it is no proof
 
 	created int                   // the column with the row's time; -1 for none
 	zone    time.Duration         // how far that may be from UTC
@@ -39,7 +40,8 @@ type eventExpiry struct {
 // retained is what a topic still has.
 type retained struct {
 	evidence.Topic
-	start fold.Offsets
+	wasCompacted bool // it is, or the connector has seen it so
+	start        fold.Offsets
 	// firstEvents has when the oldest events of its shortened partitions were written, by id.
 	firstEvents map[string]time.Time
 }
@@ -82,7 +84,7 @@ func (x *eventExpiry) open(ctx context.Context, c *tablePass) (err error) {
 		return nil
 	}
 	youth, err := evidence.Xmins{Horizon: x.gap.Horizon, Next: c.mvcc.Xmax, State: state}.Judge(ctx, c.conn, &c.events.table)
-	x.untouched = youth != evidence.NoEvidence // only a person has an outbox repaired
+	x.untouched = youth != evidence.NoEvidence
 	return err
 }
 
@@ -133,13 +135,13 @@ func (c *tablePass) need(ctx context.Context, topic string, tuple replication.Tu
 		if err != nil {
 			return need, err
 		}
-		if !r.Uncut && !r.Compacted && !x.cannotHaveExpired(r.Topic, created, inGap) {
+		if !r.Uncut && !x.cannotHaveExpired(r.Topic, created, inGap) {
 			topic = former // the event may have expired there
 			break
 		}
 	}
 	r, err := c.retainedBy(ctx, topic)
-	if err != nil || r.Uncut || r.Compacted {
+	if err != nil || r.Uncut {
 		return need, err
 	}
 	switch {
@@ -159,15 +161,25 @@ func (x *eventExpiry) cannotHaveExpired(t evidence.Topic, created time.Time, inG
 	if earliest.After(t.SafeFrom(x.now)) && earliest.Before(x.now.Add(clockMargin)) {
 		return true
 	}
-	switch {
-	case !inGap:
-		return false
-	case created.IsZero() && x.untouched:
-		earliest = x.gap.From
-	case created.IsZero(), latest.Before(x.gap.From), earliest.After(x.gap.To):
+	if !inGap || created.IsZero() || latest.Before(x.gap.From) || earliest.After(x.gap.To) {
 		return false
 	}
 	return t.HasAllSince(earliest, x.now)
+}
+
+// replayCommand returns the command for the rows of a gap that a repair cannot judge. It chooses them by their xmin if
+// nothing shows that this would send a delivered event, and otherwise leaves the condition to the operator.
+func (c *tablePass) replayCommand(ctx context.Context) (string, error) {
+	x, table := &c.events.expiry, c.table.String()
+	if !x.untouched {
+		return advise.ReplayChosenRows(table), nil
+	}
+	for topic := range c.eventTopics {
+		if r, err := c.retainedBy(ctx, topic); err != nil || !r.HasAllSince(x.gap.From, x.now) {
+			return advise.ReplayChosenRows(table), err
+		}
+	}
+	return advise.ReplayOutbox(table, outbox.SinceSQL("xmin", x.gap.Horizon), true), nil
 }
 
 func (c *tablePass) retainedBy(ctx context.Context, topic string) (retained, error) {
@@ -176,49 +188,63 @@ func (c *tablePass) retainedBy(ctx context.Context, topic string) (retained, err
 	if known {
 		return r, nil
 	}
-	rerouted, recreated, err := c.topicPast(ctx, topic)
+	past, err := c.pastOf(ctx, topic)
 	if err != nil {
 		return r, err
 	}
-	facts, firstEvents, err := c.readFirsts(ctx, topic, recreated)
-	if err == nil && fold.Span(nil, facts.Start) > 0 {
+	facts, firstEvents, err := c.readFirsts(ctx, topic, past.recreated)
+	if err == nil && len(facts.Start) > 0 {
 		facts.Config, err = c.TopicConfig(ctx, topic)
 	}
 	if err != nil {
 		return r, err
 	}
-	r = retained{Topic: facts.Describe(time.Now()), start: facts.Start, firstEvents: firstEvents}
-	isNewer := r.Uncut || rerouted.After(r.Complete)
-	if isNewer && !rerouted.IsZero() {
-		r.Uncut, r.Complete, r.Keeps = false, rerouted, 0 // the earlier events went to a former topic
+	now := time.Now()
+	r = retained{Topic: facts.Describe(now), start: facts.Start, firstEvents: firstEvents}
+	if r.Compacted {
+		past.compacted = now
 	}
+	r.Topic, r.wasCompacted = r.Since(past.end(), now), !past.compacted.IsZero()
 	x.topics[topic] = r
 	return r, nil
 }
 
-// topicPast returns since when the settings have chosen today's topics, or zero if they always have. recreated reports
-// whether an earlier topic of this name was deleted.
-func (c *tablePass) topicPast(ctx context.Context, topic string) (rerouted time.Time, recreated bool, _ error) {
-	state, err := c.gapState(ctx)
-	if err != nil || state.Topics[topic] == "" {
-		return state.Rerouted, false, err
-	}
-	ids, err := c.TopicIDs(ctx, []string{topic})
-	return state.Rerouted, err == nil && state.Recreated(topic, ids[topic]), err
+// topicPast is what the checkpoint knows about the events that a topic lacks. Each time is zero for none.
+type topicPast struct {
+	rerouted, renamed time.Time // until then, the file or the table's name has chosen other topics
+	compacted         time.Time // until then
+	recreated         bool      // an earlier topic of this name was deleted
 }
 
-// completeFrom returns the time before which the event of a row may have gone to a former topic: one that earlier
-// settings chose, or one of this name that was deleted. It is zero if there is no such topic.
+func (p topicPast) end() time.Time {
+	return slices.MaxFunc([]time.Time{p.rerouted, p.renamed, p.compacted}, time.Time.Compare)
+}
+
+func (c *tablePass) pastOf(ctx context.Context, topic string) (topicPast, error) {
+	state, err := c.gapState(ctx)
+	p := topicPast{rerouted: state.Rerouted, compacted: state.CompactedUntil(topic, time.Now())}
+	if entry := c.Router.OutboxEntry(c.rel); entry != nil {
+		_, p.renamed = state.FormerNames(entry)
+	}
+	if err != nil || state.Topics[topic] == "" {
+		return p, err
+	}
+	ids, err := c.TopicIDs(ctx, []string{topic})
+	p.recreated = state.Recreated(topic, ids[topic])
+	return p, err
+}
+
+// completeFrom returns the time before which a topic may lack a delivered event because of its past, or zero.
 func completeFrom(ctx context.Context, c *tablePass, topic string) (time.Time, error) {
-	rerouted, recreated, err := c.topicPast(ctx, topic)
-	if err != nil || !recreated {
-		return rerouted, err
+	past, err := c.pastOf(ctx, topic)
+	if err != nil || !past.recreated {
+		return past.end(), err
 	}
 	facts, _, err := c.readFirsts(ctx, topic, true)
-	if began := facts.Describe(time.Now()).First; began.After(rerouted) {
+	if began := facts.Describe(time.Now()).First; began.After(past.end()) {
 		return began, err
 	}
-	return rerouted, err
+	return past.end(), err
 }
 
 var errFirstRecord = errors.New("the first record was read")
@@ -249,20 +275,10 @@ func (c *tablePass) readFirsts(
 	return facts, events, nil
 }
 
-// hasJudged reports whether every row that is missing was never sent.
-func (x *eventExpiry) hasJudged() bool {
-	for _, r := range x.topics {
-		if r.Compacted {
-			return false
-		}
-	}
-	return x.topics != nil
-}
-
 // explainExpirable records that an outbox without differences was compared only in part.
 func (t *TableReport) explainExpirable() {
 	if t.expirable > 0 && t.Differences() == 0 {
-		t.Incomplete = "retention may have removed the events of some rows, or a former topic may have them"
+		t.Incomplete = "retention or compaction may have removed the events of some rows, or a former topic may have them"
 		t.Remedy = "delete rows before their events expire, with after: delete or walrelay outbox clean"
 	}
 }

@@ -30,7 +30,7 @@ func TestOnlyEvidenceShowsThatAnEventHasNotExpired(t *testing.T) {
 		"updated in the gap":           {topic: emptied, created: ago(11), inGap: true},
 		"after the gap":                {topic: emptied, created: ago(7), inGap: true},
 		"with a short retention":       {topic: evidence.Topic{Complete: now, Keeps: 12 * time.Hour}, created: ago(9), inGap: true},
-		"no time, and only inserts":    {topic: busy, inGap: true, untouched: true, want: true},
+		"no time, and only inserts":    {topic: busy, inGap: true, untouched: true},
 		"no time, and perhaps updated": {topic: busy, inGap: true},
 	} {
 		x := eventExpiry{now: now, gap: gap, zone: c.zone, untouched: c.untouched}

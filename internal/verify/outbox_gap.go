@@ -58,15 +58,10 @@ func (x *eventExpiry) followsBeginning(created time.Time, beforeGap bool) bool {
 	if !x.began.At.IsZero() && x.began.At.Before(began) {
 		began = x.began.At
 	}
-	earliest, latest := created.Add(-x.zone), created.Add(x.zone)
-	switch {
-	case began.IsZero(): // no gap is known
+	earliest := created.Add(-x.zone)
+	if began.IsZero() || !earliest.After(began) || !earliest.Before(x.now.Add(clockMargin)) { // began is zero without a gap
 		return false
-	case earliest.After(began) && earliest.Before(x.now.Add(clockMargin)):
-		// A poll does not read its LSN and its horizon at the same instant.
-		return !beforeGap || created.Sub(x.gap.From).Abs() < clockMargin
-	case created.IsZero(), latest.After(began):
-		return !beforeGap && x.untouched
 	}
-	return false
+	// A poll does not read its LSN and its horizon at the same instant.
+	return !beforeGap || created.Sub(x.gap.From).Abs() < clockMargin
 }

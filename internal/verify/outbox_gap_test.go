@@ -23,8 +23,8 @@ func TestOnlyEvidenceShowsThatARowIsNewerThanItsOutbox(t *testing.T) {
 		"history that was updated":     {created: ago(21)},
 		"history with a later time":    {created: ago(9), beforeGap: true},
 		"in an unknown zone":           {created: ago(9), zone: evidence.MaxZoneOffset},
-		"the same, and only inserts":   {created: ago(9), zone: evidence.MaxZoneOffset, untouched: true, want: true},
-		"no time, and only inserts":    {untouched: true, want: true},
+		"the same, and only inserts":   {created: ago(9), zone: evidence.MaxZoneOffset, untouched: true},
+		"no time, and only inserts":    {untouched: true},
 		"no time, and before the gap":  {untouched: true, beforeGap: true},
 		"no time, and perhaps updated": {},
 	} {

@@ -11,7 +11,6 @@ import (
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot"
 )
 
 // TestWhichRowsMayBeFromBeforeTheFirstStart holds marks of each type against a snapshot that
@@ -60,18 +59,6 @@ func TestWhichRowsMayBeFromBeforeTheFirstStart(t *testing.T) {
 				t.Errorf("it may be older: %t, want %t", got, c.want)
 			}
 		})
-	}
-}
-
-// What helps a table would double an outbox's events, or let compaction remove them.
-func TestExpiredEventsAreNoReasonToReadOrCompact(t *testing.T) {
-	for missing, want := range []string{"", "may have been delivered"} {
-		r := TableReport{Missing: int64(missing)}
-		(&tablePass{table: snapshot.Table{Outbox: true}, deleted: true}).notes(&r)
-		notes := strings.Join(r.Notes, "; ")
-		if !strings.Contains(notes, want) || strings.Contains(notes, "compact") || strings.Contains(notes, "--replace") {
-			t.Errorf("with %d missing: %q", missing, notes)
-		}
 	}
 }
 

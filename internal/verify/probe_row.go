@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"hash/maphash"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -223,15 +222,11 @@ func (r *RowCheck) WithoutEvent(ctx context.Context, topic string, row Row) (Ver
 		return MayBeOlder, nil
 	}
 	need, err := c.need(ctx, topic, row.Tuple, beforeGap)
-	if err != nil || need != rowRequired {
-		return MayBeGone, err
-	}
-	if _, _, err := c.listOffsets(ctx, topic); checkpoint.IsRefusal(err) {
-		return Missing, nil // need has ruled out a former topic of that name
-	}
-	config, err := c.TopicConfig(ctx, topic)
-	if err != nil || strings.Contains(config["cleanup.policy"], "compact") {
+	switch {
+	case err == nil && need == rowRequired:
+		return Missing, nil
+	case c.events.expiry.topics[topic].wasCompacted:
 		return MayBeMerged, err
 	}
-	return Missing, nil
+	return MayBeGone, err
 }

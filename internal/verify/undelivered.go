@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 )
@@ -122,8 +123,9 @@ func (t *TableReport) addUndelivered(open, settled int64, stored undelivered.Ent
 		note("%d rows have no event, but their dead letters were sent or dismissed", t.deadLetters)
 	}
 	if t.expirable > 0 {
-		note("%d rows have no event, but may be older than the topic's oldest record, or in a former topic; "+
-			"--repair does not send them, because consumers may have had them", t.expirable)
+		note("%d rows have no event, but it may have expired, been compacted away, or be in a former topic; "+
+			"--repair does not send them, because consumers may have had them; to send chosen ones, run: %s",
+			t.expirable, advise.ReplayChosenRows(t.Table))
 	}
 	t.explainExpirable()
 }

@@ -118,8 +118,11 @@ func (s *Search) readTopic(ctx context.Context, t *topic, index int) error {
 		return err
 	}
 	facts.Recreated = s.o.State.Recreated(t.name, ids[t.name])
-	t.Topic = facts.Describe(t.First)
-	t.whole, t.hasUnmarked = t.Uncut && s.o.State.Topics[t.name] != "", t.hasUnmarked && !t.Compacted
+	now := t.First
+	compactedUntil := s.o.State.CompactedUntil(t.name, now)
+	t.Topic = facts.Describe(now).Since(compactedUntil, now)
+	hasHoles := t.Compacted || compactedUntil.After(t.First)
+	t.whole, t.hasUnmarked = t.Uncut && s.o.State.Topics[t.name] != "", t.hasUnmarked && !hasHoles
 	return nil
 }
 
