@@ -102,7 +102,9 @@ func (r *insertedRows) query(
 }
 
 // awaitVisible returns a snapshot that sees a streamed transaction. The stream has its commit a moment earlier.
-func awaitVisible(ctx context.Context, conn *replication.Conn, xid checkpoint.XID, wait time.Duration) (snapshot.MVCC, error) {
+func awaitVisible(
+	ctx context.Context, conn *replication.Conn, xid checkpoint.XID, wait time.Duration,
+) (snapshot.MVCC, error) {
 	for began := time.Now(); ; time.Sleep(min(time.Since(began), lookup.DDLPoll)) {
 		now, err := snapshot.Current(ctx, conn)
 		if err != nil || now.Sees(xid) {
@@ -171,7 +173,8 @@ func (r *insertedRows) currentNames(ctx context.Context, c *replication.Change) 
 			continue
 		}
 		name, streamed := attributes[number-1].Name, c.Relation.Columns[at].TypeOID
-		if slices.ContainsFunc(table.Columns, func(c replication.Column) bool { return c.Name == name && c.TypeOID == streamed }) {
+		isUnaltered := func(now replication.Column) bool { return now.Name == name && now.TypeOID == streamed }
+		if slices.ContainsFunc(table.Columns, isUnaltered) {
 			names[at] = currentName{name, number}
 		}
 	}
@@ -289,7 +292,8 @@ func (q *rowQuery) accepts(fields []pgconn.FieldDescription, oid uint32) bool {
 	if q.fields == nil {
 		q.fields = fields
 	}
-	return slices.Equal(fields, q.fields) && slices.EqualFunc(fields[1:], q.numbers, func(f pgconn.FieldDescription, n int16) bool {
-		return f.TableOID == oid && f.TableAttributeNumber == uint16(n)
-	})
+	isColumn := func(f pgconn.FieldDescription, number int16) bool {
+		return f.TableOID == oid && f.TableAttributeNumber == uint16(number)
+	}
+	return slices.Equal(fields, q.fields) && slices.EqualFunc(fields[1:], q.numbers, isColumn)
 }

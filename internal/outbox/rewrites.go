@@ -110,7 +110,8 @@ func (m *Inserts) sample(ctx context.Context, t *insertedTable, c *replication.C
 
 // compare gives an insert the values of its row, unless a later transaction may have changed a full payload.
 func (m *Inserts) compare(t *insertedTable, c *replication.Change, row *storedRow) {
-	isOwn := row.xmin == strconv.FormatUint(uint64(uint32(c.Txn.XID)), 10) // a savepoint has another id, like a later transaction
+	// A savepoint has another id, like a later transaction.
+	isOwn := row.xmin == strconv.FormatUint(uint64(uint32(c.Txn.XID)), 10)
 	changed := slices.DeleteFunc(slices.Clone(t.query.columns), func(at int) bool {
 		return row.values[at].Kind == c.New[at].Kind && bytes.Equal(row.values[at].Text, c.New[at].Text)
 	})
@@ -126,7 +127,8 @@ func (m *Inserts) compare(t *insertedTable, c *replication.Change, row *storedRo
 		case isOwn, isFilledValue:
 			c.New[at] = row.values[at]
 		case row.values[at].Kind == replication.ValueNull: // a relay may clear the payload of a sent row
-		case isUsedAs(t.uses[name], "payload", "type", "aggregate_type", "aggregate_id", "partition_key", "key", "topic", "route"):
+		case isUsedAs(t.uses[name], "payload", "type", "aggregate_type", "aggregate_id", "partition_key", "key",
+			"topic", "route"):
 			m.warnRewritten(t, fmt.Sprintf("column %q of a row of outbox %s was changed in a later transaction or a "+
 				"savepoint; the event has the inserted value, and the change is not sent", name, t.Entry), insertOnce)
 		}
