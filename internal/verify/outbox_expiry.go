@@ -24,9 +24,10 @@ import (
 
 // eventExpiry tells the events that were never sent from those that retention may have removed. See DESIGN.md.
 type eventExpiry struct {
-	topics map[string]retained // nil if the pass does not use it
-	now    time.Time
-	began  checkpoint.CatalogPoll // Member.Began
+	topics  map[string]retained // nil if the pass does not use it
+	now     time.Time
+	began   checkpoint.CatalogPoll // Member.Began
+	renamed time.Time              // see topicPast
 
 	gap       stale.Window // zero if none is known
 	allGaps   bool         // it covers every warning about missing events
@@ -70,6 +71,9 @@ func (x *eventExpiry) open(ctx context.Context, c *tablePass) (err error) {
 	state, err := c.gapState(ctx)
 	if err != nil {
 		return err
+	}
+	if entry := c.Router.OutboxEntry(c.rel); entry != nil {
+		_, x.renamed = state.FormerNames(entry)
 	}
 	x.filled = &c.filled
 	if !x.gap.From.IsZero() {
@@ -222,9 +226,8 @@ func (p topicPast) end() time.Time {
 
 func (c *tablePass) pastOf(ctx context.Context, topic string) (topicPast, error) {
 	state, err := c.gapState(ctx)
-	p := topicPast{rerouted: state.Rerouted, compacted: state.CompactedUntil(topic, time.Now())}
-	if entry := c.Router.OutboxEntry(c.rel); entry != nil {
-		_, p.renamed = state.FormerNames(entry)
+	p := topicPast{
+		rerouted: state.Rerouted, renamed: c.events.expiry.renamed, compacted: state.CompactedUntil(topic, time.Now()),
 	}
 	if err != nil || state.Topics[topic] == "" {
 		return p, err
