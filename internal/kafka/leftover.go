@@ -141,7 +141,7 @@ func (l *leftovers) endAtStart(ctx context.Context, o FenceOptions) error {
 		return err
 	}
 	l.start.store, l.start.listed = o.Store, cp.Partitions
-	if len(cp.Postponed) > 0 && !o.Store.loaded.Attrs.IsTransactional() {
+	if len(cp.Postponed) > 0 && isMirrored(o.Store.loaded) {
 		cp.Postponed = nil // a mirror has copied them, and its topics have no transaction of the other cluster
 	}
 	l.postponed = loadPostponed(cp.Postponed, last)

@@ -72,7 +72,7 @@ type Store struct {
 	decompressor kgo.Decompressor
 	stats        stats
 
-	outsideTransaction bool // the last position that was decoded was written without a transaction
+	mirrored bool // the result of isMirrored for the last position that was decoded
 }
 
 // stats counts reads, so that tests can check that little of the log is read.

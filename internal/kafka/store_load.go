@@ -113,8 +113,8 @@ func (s *Store) decode(ctx context.Context, start int64, r *kgo.Record) (checkpo
 		return checkpoint.Checkpoint{}, fmt.Errorf("offset %d of checkpoint topic %s: %w", state.Offset, s.o.Topic, err)
 	}
 	c.Apply(delta)
-	s.outsideTransaction = !r.Attrs.IsTransactional()
-	if copied := s.outsideTransaction || c.Requests > r.Offset ||
+	s.mirrored = isMirrored(r)
+	if copied := s.mirrored || c.Requests > r.Offset ||
 		at != checkpoint.StateInSameTxn && at != state.Offset; copied {
 		// The stored offset is that of another topic. Reading all requests is safe: accepted ones have a tombstone.
 		c.Requests = min(c.Requests, 1)

@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/recovery"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -130,9 +131,13 @@ func (s *session) deliveredTopics() []string {
 	return slices.Compact(names)
 }
 
-// verifyLastCheckpoint refuses a checkpoint if the topics have records that were committed after it.
+// verifyLastCheckpoint refuses a checkpoint if the topics have records that were committed after it. A copy has
+// the mirror's producer id, like all that the mirror has written later, so verifyKafka judges its topics instead.
 func (s *session) verifyLastCheckpoint(ctx context.Context) error {
 	f := s.facts
+	if state, err := gapstate.Of(f.Checkpoint); err != nil || s.store.IsCopy(state.CheckpointTopic) {
+		return err
+	}
 	last, err := s.producer.FindLost(ctx, s.store, f.Checkpoint.Position, s.deliveredTopics())
 	if last.Topic == "" {
 		if err != nil && !kafka.TopicDenied(err) && ctx.Err() == nil { // the right to read the topics is optional
