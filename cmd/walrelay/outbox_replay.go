@@ -19,15 +19,16 @@ import (
 
 type outboxReplayFlags struct {
 	replayFlags
-	where string
-	all   bool
+	where  string
+	all    bool
+	topics []string
 }
 
 // newOutboxReplayCommand returns the command that sends the rows of an outbox again.
 func newOutboxReplayCommand(a *app) *cobra.Command {
 	var f outboxReplayFlags
 	cmd := &cobra.Command{
-		Use:   "replay [-c FILE] --table T (--where SQL | --all) [--topic-prefix P | --in-place [--yes]] [--dry-run]",
+		Use:   "replay [-c FILE] --table T (--where SQL | --all) [--topic-prefix P | --in-place [--topic TOPIC]... [--yes]] [--dry-run]",
 		Short: "Send the rows of an outbox table again, as events",
 		Long: "Sends the chosen rows as events, with their ids and a replay header, while the\n" +
 			"connector runs. They go to separate topics, which walrelay replay --clean deletes.\n\n" +
@@ -46,6 +47,7 @@ func newOutboxReplayCommand(a *app) *cobra.Command {
 	flags.StringVar(&f.prefix, "topic-prefix", "",
 		"value of {prefix} in topic names; prepended to names without it (default replay.ID)")
 	flags.BoolVar(&f.inPlace, "in-place", false, "send to the live topics the events that they lack")
+	flags.StringArrayVar(&f.topics, "topic", nil, "with --in-place, only the rows of this `TOPIC` (repeatable)")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "count the events and check the rights; change nothing")
 	addOutputFlag(flags, &f.output)
@@ -63,6 +65,9 @@ func (f outboxReplayFlags) validate() error {
 	if strings.TrimSpace(f.where) == "" && !f.all { // an empty variable in a script must not choose every row
 		errs = append(errs, errors.New("choose rows with a condition in --where, or every row with --all"))
 	}
+	if len(f.topics) > 0 && !f.inPlace {
+		errs = append(errs, errors.New("--topic needs --in-place"))
+	}
 	return errors.Join(errs...)
 }
 
@@ -76,7 +81,7 @@ func (a *app) replayOutbox(ctx context.Context, f outboxReplayFlags) error {
 	if err != nil {
 		return err
 	}
-	o := replay.OutboxOptions{Table: glob.Qualify(f.tables[0]), Where: f.where}
+	o := replay.OutboxOptions{Table: glob.Qualify(f.tables[0]), Where: f.where, Topics: f.topics}
 	if o.Options, err = a.replayOptions(c, f.replayFlags); err != nil {
 		return err
 	}

@@ -31,7 +31,8 @@ func newRecoverCommand(a *app) *cobra.Command {
 			"restores or replaces the slot. The next start sends the missing events before newer\n" +
 			"ones, and the rows and deletes by which the tables differ from their topics.\n\n" +
 			"With --accept-kafka, it continues on a mirror, on an empty cluster, or after a topic was\n" +
-			"deleted. It sends the events that the retained WAL has and the topics lack.\n\n" +
+			"deleted. It sends the events that the retained WAL has and the topics lack. A lost topic\n" +
+			"first gets the older rows of its outbox that its retention would still hold.\n\n" +
 			"The application can keep writing, and instances that only restart need not be stopped.\n" +
 			"If nothing is lost, the command does nothing. If it is interrupted, repeat it.",
 		Example: "  walrelay recover -c shop-events.yaml shop.yaml",
@@ -114,6 +115,7 @@ func prepareRecovery(ctx context.Context, r *fileRun, f recoverFlags) (*recovery
 		}
 		options.Beside = &recovery.Beside{
 			Producer: inPlace.Producer, Store: inPlace.Own, ReplayID: inPlace.ID, CheckRights: inPlace.CheckOwnRights,
+			ReadRows: inPlace.ReadRows,
 		}
 	}
 	plan, err := recovery.Prepare(ctx, options)

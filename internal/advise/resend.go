@@ -26,9 +26,12 @@ const RefillGrownTopic = "let the consumers catch up, stop walrelay, set partiti
 
 // ReplayOutbox returns the command that sends the rows of an outbox as events: those that meet an SQL condition, or all
 // if where is empty. In place, it sends only what the live topics lack; otherwise it writes to replay topics. The
-// result is for a field that holds a command, such as problem.Problem.Command.
-func ReplayOutbox(table, where string, inPlace bool) string {
+// result is for a field that holds a command, such as problem.Problem.Command. topics, if any, limit a replay in place.
+func ReplayOutbox(table, where string, inPlace bool, topics ...string) string {
 	command := "walrelay outbox replay -c FILE --table " + quoting.Shell(table)
+	for _, topic := range topics {
+		command += " --topic " + quoting.Shell(topic)
+	}
 	if where == "" {
 		command += " --all"
 	} else {

@@ -37,6 +37,8 @@ type Beside struct {
 	ReplayID string // for the header replay, by which verify excuses a late event
 	// CheckRights refuses if the ACLs for Producer and Store are missing.
 	CheckRights func(context.Context, *kafka.Client) error
+	// ReadRows is the replay's read of an outbox. It is also used if the connector is stopped.
+	ReadRows resend.RowReader
 }
 
 // newTopics is the plan for a connector whose topics are not those that it has delivered to.
@@ -51,10 +53,20 @@ type newTopics struct {
 	events   *resend.Comparison // nil if the connector has none
 	progress resend.Progress
 
-	tables   []snapshot.Published // published, selected, and no outboxes
-	outboxes []snapshot.Published
-	unread   []snapshot.Published // the outboxes whose existing rows are given up
-	warnings []gapstate.Incident
+	tables    []snapshot.Published // published, selected, and no outboxes
+	outboxes  []snapshot.Published
+	unread    []snapshot.Published // the outboxes whose existing rows are given up
+	beingRead []uint32             // the outboxes whose existing rows the connector is going to send
+	sources   []resend.Source
+	readRows  resend.RowReader
+	warnings  []gapstate.Incident
+
+	// bare lists the tables whose topics have never had a record. isBare means that this holds for all, and for messages.
+	bare   []snapshot.Published
+	isBare bool
+	// rewinds means that the connector goes back to the start of the retained WAL, which is at walBegins.
+	rewinds   bool
+	walBegins time.Time
 }
 
 // isCopy reports whether the checkpoint was written to another topic.
@@ -105,9 +117,12 @@ func (p *Plan) prepareKafka(ctx context.Context) error {
 	if err := p.becomeOnlySender(ctx); err != nil {
 		return err
 	}
-	if err := s.listTables(ctx); err != nil {
-		return err
+	for _, step := range []func(context.Context) error{s.listTables, s.findSources, s.findBareTables} {
+		if err := step(ctx); err != nil {
+			return err
+		}
 	}
+	s.topics.readRows = p.o.Beside.ReadRows
 	var replayID string
 	if s.topics.cause == gapstate.TopicsDeleted { // the new topic may have later events already
 		replayID = p.o.Beside.ReplayID
@@ -246,6 +261,9 @@ func (s *session) compareWAL(ctx context.Context, replayID string) (err error) {
 	if err := s.Lookup.ReadKeys(ctx); err != nil {
 		return err
 	}
+	if err := s.planRewind(ctx); err != nil {
+		return err
+	}
 	state := s.facts.State
 	if !s.Live.IsZero() { // the file may have changed since the last delivery
 		state.UseRoutes(s.Live, s.o.Router, time.Now())
@@ -259,7 +277,7 @@ func (s *session) compareWAL(ctx context.Context, replayID string) (err error) {
 	}
 	o := resend.Options{
 		WAL: &s.Reader, Client: s.kafka.Client, State: state, Cause: t.cause, Delivered: s.delivered(),
-		IsIntact: isIntact, Tables: s.tablesToPass(), Replay: replayID,
+		IsIntact: isIntact, Tables: s.tablesToPass(), Replay: replayID, Sources: t.sources, ReadRows: t.readRows,
 	}
 	if len(s.o.Router.Outbox)+len(s.o.Messages) == 0 {
 		t.progress, err = resend.PassChanges(ctx, o, o.Delivered)
@@ -306,7 +324,11 @@ func (s *session) tablesToPass() map[uint32]resend.Table {
 }
 
 // delivered returns how far the connector has delivered at least. It confirms nothing else to its slot (invariant 1).
+// After a rewind, only what these topics have counts.
 func (s *session) delivered() checkpoint.Position {
+	if s.topics.rewinds {
+		return checkpoint.Beginning(s.Oldest)
+	}
 	confirmed := s.facts.Slot.ConfirmedFlush
 	if s.topics.isNew && confirmed > s.Live.Position.Next().CommitLSN {
 		return checkpoint.Beginning(confirmed)

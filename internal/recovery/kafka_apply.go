@@ -38,6 +38,8 @@ func (s *session) listTables(ctx context.Context) error {
 		isRead := progress.State == checkpoint.TableDone || hasNoRead
 		if isUnread := !isRead || member.Backlog; isUnread && t.isNew {
 			t.unread = append(t.unread, table)
+		} else if isUnread {
+			t.beingRead = append(t.beingRead, table.OID)
 		}
 	}
 	return err
@@ -70,19 +72,27 @@ func (p *Plan) applyKafka(ctx context.Context) error {
 		return err
 	}
 	state := &s.facts.State
-	state.Resending = t.cause
 	state.Add(t.warnings...) // a repeat cannot see what the topics lacked at first
+	if t.events != nil {
+		state.Restoring = t.events.Restoring
+	}
+	if !t.rewinds { // it sends nothing, and its slot makes a start refuse
+		state.Resending = t.cause
+	}
 	cp.Bindings = state.Bind(cp.Bindings)
 	s.producer.Resume(cp)
 	if err := s.deliver(ctx, router.NewBatch(s.o.Limits), &cp); err != nil {
 		return err
+	}
+	if t.rewinds {
+		return s.rewindSlot(ctx)
 	}
 	accepted, err := s.sendAbsent(ctx, &cp)
 	if err != nil {
 		return err
 	}
 	state.Accept(accepted)
-	state.Resending = ""
+	state.Resending, state.Restoring = "", nil
 	cp.Bindings = state.Bind(cp.Bindings)
 	return s.deliver(ctx, router.NewBatch(s.o.Limits), &cp)
 }

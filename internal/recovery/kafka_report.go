@@ -6,17 +6,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/wording"
-	"github.com/walrelay/walrelay/internal/recovery/resend"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
-
-// notRestored is the incident for what the new topics lack, and the WAL cannot give them.
-const notRestored problem.ID = "kafka-not-restored"
 
 // kafkaReport describes s.topics.
 func (s *session) kafkaReport() Report {
@@ -64,17 +59,29 @@ func (s *session) eventSteps() (lines []string) {
 	if s.topics.cause == gapstate.TopicsDeleted || events.Late {
 		order = "after those that the new topics have already. Consumers that have read them from the former topics get them again"
 	}
-	if total > 0 {
+	switch topics := wording.List(counts, shownTables); {
+	case events.Older > 0:
+		lines = append(lines, fmt.Sprintf("%d events are sent to %s: first %d older rows that the retention of their topics "+
+			"would still hold, and then %d events that the WAL has, in commit order. They are sent %s.",
+			total, topics, events.Older, total-events.Older, order))
+	case total > 0:
 		lines = append(lines, fmt.Sprintf("%d events that the WAL has and the topics lack are sent to %s, in commit order, %s.",
-			total, wording.List(counts, shownTables), order))
-	} else {
+			total, topics, order))
+	default:
 		lines = append(lines, "No event is sent again.")
 	}
 	for _, why := range slices.Sorted(maps.Keys(events.Withheld)) {
 		lines = append(lines, fmt.Sprintf("%d events are not sent, because they %s.", events.Withheld[why], why))
 	}
-	return append(lines, fmt.Sprintf("Events from before %s are neither checked nor sent, because the WAL no longer has them.",
-		s.checkedFrom()))
+	for _, refusal := range events.Unread {
+		lines = append(lines, fmt.Sprintf("The rows of an outbox cannot be read: %v", refusal))
+	}
+	subject := "Events"
+	if events.Older > 0 {
+		subject = "Other events"
+	}
+	return append(lines, fmt.Sprintf("%s from before %s are neither checked nor sent, because the WAL no longer has them.",
+		subject, s.checkedFrom()))
 }
 
 // checkedFrom describes where the retained WAL begins.
@@ -97,21 +104,42 @@ func (s *session) tableSteps() (lines []string) {
 			"lacks an earlier change, which no read would replace.", p.Repeated, p.Lagging))
 	}
 	if len(t.tables) > 0 {
-		deletes := ", and deletes for those that are gone"
-		if policy.KeepsRows(s.o.Router.Skip) {
-			deletes = ", but no deletes, because source.skip has delete or truncate"
-		}
-		lines = append(lines, "The next start sends the current rows of these tables"+deletes+": "+
-			listOf(t.tables)+". One without a key may be compared first, and gets only a warning if it cannot be truncated.")
+		lines = append(lines, "The next start sends the current rows of these tables: "+listOf(t.tables)+
+			". One without a key may be compared first, and gets only a warning if it cannot be truncated.")
+		lines = append(lines, s.deleteSteps()...)
 	}
 	if t.cause != gapstate.CheckpointMissing {
 		return lines
 	}
 	if len(t.outboxes) > 0 {
-		lines = append(lines, "The existing rows of these outboxes are not read: "+listOf(t.outboxes)+".")
+		lines = append(lines, "The next start sends no existing rows of these outboxes: "+listOf(t.outboxes)+".")
 	}
 	return append(lines, "Only the checkpoint knew what was renamed. If a hidden column, a filtered table or an excluded "+
 		"one has another name than in the file, answer no and correct the file, or its data is sent.")
+}
+
+// deleteSteps says which deletes reach the consumers of the tables. A read deletes only the keys that its topic has.
+func (s *session) deleteSteps() (lines []string) {
+	t := s.topics
+	if slices.Contains(s.o.Router.Skip, replication.OpDelete) {
+		return []string{"It sends no deletes, because source.skip has delete."}
+	}
+	if len(t.bare) < len(t.tables) && policy.KeepsRows(s.o.Router.Skip) {
+		lines = append(lines, "It sends no deletes for the rows that are gone already, because source.skip has truncate.")
+	} else if len(t.bare) < len(t.tables) {
+		lines = append(lines, "It deletes the keys that a topic has and its table lacks.")
+	}
+	from := "LSN " + s.position().LSN.String()
+	if t.rewinds {
+		lines = append(lines, fmt.Sprintf("The connector goes back to the start of the retained WAL, and sends its changes "+
+			"again. Slot %s is replaced by a copy of the anchor slot.", s.o.Slot))
+		from = fmt.Sprintf("%s (%s)", formatTime(t.walBegins), from)
+	}
+	if len(t.bare) > 0 {
+		lines = append(lines, fmt.Sprintf("The topics of these tables have no records, and get only the deletes from %s on: %s. "+
+			"A consumer that was further behind keeps deleted rows, and must rebuild its copy.", from, listOf(t.bare)))
+	}
+	return lines
 }
 
 func listOf(tables []snapshot.Published) string {
@@ -120,86 +148,4 @@ func listOf(tables []snapshot.Published) string {
 		names = append(names, t.String())
 	}
 	return wording.List(names, shownTables)
-}
-
-// kafkaWarnings returns what the topics may lack after the recovery: one incident for each outbox, and one for the rest.
-func (s *session) kafkaWarnings() (list []gapstate.Incident) {
-	t := s.topics
-	lacks := s.lackingEvents()
-	for _, table := range t.outboxes {
-		name, texts := table.String(), slices.Concat(lacks, s.lackingHistory(table))
-		if len(texts) > 0 {
-			list = append(list, gapstate.Incident{
-				ID: notRestored, Table: name, Text: "events of outbox " + name + " may be missing: " + strings.Join(texts, "; "),
-				Remedy:  "if consumers need them, and the outbox still has their rows, send those that the topics lack",
-				Command: advise.ReplayOutbox(name, "", true),
-			})
-		}
-	}
-	var texts []string
-	hasMessages := len(s.o.Messages) > 0
-	if t.cause == gapstate.TopicsDeleted { // only those of outboxes go to event topics
-		hasMessages = len(s.o.Comparison.Messages) > 0
-	}
-	if lacks = slices.Concat(lacks, s.lackingHistory(snapshot.Published{})); len(lacks) > 0 && hasMessages {
-		texts = append(texts, "logical messages may be missing: "+strings.Join(lacks, "; "))
-	}
-	isRead := func(table snapshot.Published) bool { return s.o.Snapshot.ReadsTable(table.Schema, table.Name) }
-	if unread := slices.DeleteFunc(slices.Clone(t.tables), isRead); len(unread) > 0 && s.Live.IsZero() {
-		texts = append(texts, "the topics of these tables may lack earlier changes, and their snapshots are off: "+listOf(unread))
-	}
-	if len(texts) > 0 {
-		list = append(list, gapstate.Incident{
-			ID: notRestored, Text: strings.Join(texts, "; "), Remedy: "check whether the consumers have read them",
-		})
-	}
-	return list
-}
-
-// lackingEvents describes the events in or after the retained WAL that may be missing, and are not sent.
-func (s *session) lackingEvents() (texts []string) {
-	t := s.topics
-	if t.events == nil {
-		return nil
-	}
-	for _, why := range []resend.Reason{resend.Unroutable, resend.Emptied, resend.Unmirrored} {
-		if n := t.events.Withheld[why]; n > 0 {
-			texts = append(texts, fmt.Sprintf("%d events %s", n, why))
-		}
-	}
-	switch {
-	case !t.isNew:
-	case !works(s.facts.Anchor):
-		texts = append(texts, "without an anchor slot, nothing shows whether the topics have the delivered events")
-	case t.cause == gapstate.CheckpointCopied && s.Oldest > s.Live.Position.LSN:
-		texts = append(texts, "the copied checkpoint is older than the WAL, which begins at "+s.checkedFrom())
-	}
-	return texts
-}
-
-// lackingHistory describes the events of an outbox that precede the retained WAL, if they may be missing.
-func (s *session) lackingHistory(outbox snapshot.Published) (texts []string) {
-	t := s.topics
-	isRepeat := !t.isNew && s.facts.State.Resending != "" // the first attempt has stored its warnings
-	if t.events == nil || isRepeat {
-		return nil
-	}
-	isUnread := slices.ContainsFunc(t.unread, func(u snapshot.Published) bool { return u.OID == outbox.OID })
-	if isUnread && t.cause == gapstate.CheckpointCopied && s.o.Snapshot.ReadsOutbox(outbox.String()) {
-		texts = append(texts, "the read of its existing rows was not finished, and is given up")
-	}
-	gone := t.events.Gone
-	if t.cause == gapstate.TopicsDeleted {
-		gone = t.suspects
-	}
-	allInWAL := slices.Contains(s.facts.State.BeganEmpty, outbox.OID) && s.Live.Members[outbox.String()].Began.LSN >= s.Oldest
-	switch {
-	case allInWAL:
-	case len(gone) > 0:
-		texts = append(texts, fmt.Sprintf("these topics may lack events from before %s, where the WAL begins: %s",
-			s.checkedFrom(), wording.List(gone, shownTables)))
-	case t.cause == gapstate.CheckpointMissing && !t.events.HasRecords:
-		texts = append(texts, "the WAL shows none of their topics, and begins at "+s.checkedFrom())
-	}
-	return texts
 }

@@ -65,12 +65,14 @@ func (s *session) doubtCopy(ctx context.Context) (string, error) {
 		return "", err
 	}
 	var absent int64
+	var lacks []string
 	if events := s.topics.events; events != nil {
 		for _, n := range events.Absent {
 			absent += n
 		}
+		lacks = append(withheldTexts(events.Withheld), s.uncheckedEvents()...)
 	}
-	switch lacks := s.lackingEvents(); {
+	switch {
 	case absent > 0:
 		return fmt.Sprintf("the topics lack %d events that it counts as delivered", absent), nil
 	case s.position().Next() != s.Live.Position.Next(), s.topics.progress.Repeated > 0:

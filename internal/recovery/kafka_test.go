@@ -26,14 +26,28 @@ func TestWithoutTheACLsOfAReplayTheOperatorMayStopTheConnector(t *testing.T) {
 	}
 }
 
-func TestThePlanForNewTopicsPromisesNoDeletesThatAreSkipped(t *testing.T) {
-	for _, skip := range [][]replication.Op{nil, {replication.OpUpdate}, {replication.OpDelete}, {replication.OpTruncate}} {
-		s := &session{topics: &newTopics{isNew: true, tables: []snapshot.Published{{Schema: "public", Name: "orders"}}}}
-		s.o.Router.Skip = skip
+func TestThePlanForNewTopicsPromisesOnlyTheDeletesThatAreSent(t *testing.T) {
+	tables := []snapshot.Published{{Schema: "public", Name: "orders"}}
+	const sweep, stream, none = "It deletes the keys", "must rebuild its copy", "no deletes"
+	for _, c := range []struct {
+		skip []replication.Op
+		bare []snapshot.Published
+		want string
+	}{
+		{want: sweep},
+		{skip: []replication.Op{replication.OpUpdate}, want: sweep},
+		{skip: []replication.Op{replication.OpTruncate}, want: none},
+		{skip: []replication.Op{replication.OpDelete}, want: none},
+		{skip: []replication.Op{replication.OpDelete}, bare: tables, want: none},
+		{bare: tables, want: stream},
+	} {
+		s := &session{topics: &newTopics{isNew: true, tables: tables, bare: c.bare}}
+		s.o.Router.Skip = c.skip
 		plan := strings.Join(s.tableSteps(), "\n")
-		deletes := skip == nil || skip[0] == replication.OpUpdate
-		if strings.Contains(plan, "and deletes") != deletes || strings.Contains(plan, "no deletes") == deletes {
-			t.Errorf("with source.skip %v, the plan is:\n%s", skip, plan)
+		for _, text := range []string{sweep, stream, none} {
+			if strings.Contains(plan, text) != (text == c.want) {
+				t.Errorf("with source.skip %v and %d empty topics, the plan is:\n%s", c.skip, len(c.bare), plan)
+			}
 		}
 	}
 }

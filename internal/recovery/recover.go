@@ -197,6 +197,9 @@ func (p *Plan) takeLease(ctx context.Context) error {
 	if err := s.takeLease(ctx, slotPatience); err != nil || s.decision.SkipsWAL() {
 		return err
 	}
+	if s.isCopy() { // it has the mirror's producer id, and the next start compares the topics
+		return nil
+	}
 	// A slot is also ahead if Kafka has lost checkpoints. The anchor slot would then send records a second time.
 	last, err := s.producer.FindLost(ctx, s.kafka.Store, s.Live.Position, slices.Collect(maps.Keys(s.Live.Partitions)))
 	switch {
@@ -248,7 +251,7 @@ func (p *Plan) Apply(ctx context.Context) error {
 	}
 	state := &s.facts.State
 	if d.SkipsWAL() {
-		state.CheckpointTopic, state.Resending = s.kafka.Store.TopicID(), ""
+		state.CheckpointTopic, state.Resending, state.Restoring = s.kafka.Store.TopicID(), "", nil
 	} else if s.isCopy() {
 		state.CheckpointTopic = "unchecked" // no topic has this ID, so the next start still finds a copy
 	}

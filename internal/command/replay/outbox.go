@@ -25,6 +25,8 @@ type OutboxOptions struct {
 	Options
 	Table string // schema.table
 	Where string // an SQL condition; empty for all rows
+	// Topics, if not empty, limits a replay in place to the rows of these topics.
+	Topics []string
 	// TopicGlob is the glob of the outbox's topics, as in tail.Selection.Events.
 	TopicGlob string
 	// WaitingEvent is that of verify.Options.

@@ -142,6 +142,10 @@ func (s *outboxSession) spoolRows(ctx context.Context, search *absent.Search) (e
 		if err != nil || e.LeftOut {
 			return err
 		}
+		if len(s.options.Topics) > 0 && !slices.Contains(s.options.Topics, e.Topic) {
+			s.result.Rows-- // it is not chosen
+			return nil
+		}
 		if err := search.Add(absent.Event{Topic: e.Topic, ID: e.ID, Key: e.Key, Value: e.Value}); err != nil {
 			return err
 		}

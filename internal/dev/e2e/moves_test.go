@@ -183,11 +183,9 @@ func (m *move) loseKafka() {
 	m.catchUp() // waits for the snapshot
 	m.startInstances(logmsg.Streaming)
 	if !m.mirrored { // without the checkpoint, nothing shows that the WAL has every event
-		const replay = "walrelay outbox replay -c shop-events.yaml --table public.outbox --all --in-place"
-		if !strings.Contains(plan, replay) {
+		if !strings.Contains(plan, "events of outbox public.outbox may be missing") {
 			m.t.Error("recover does not warn about the events from before the WAL")
 		}
-		m.sh(0, replay+" --yes")
 		m.sh(0, "walrelay dismiss -c shop-events.yaml kafka-not-restored --table public.outbox --yes")
 	}
 	m.awaitDelivery()

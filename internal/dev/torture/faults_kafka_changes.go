@@ -367,7 +367,11 @@ func (w *world) excuseGone(delivered map[int64]oracle.Delivery, oldest checkpoin
 		stamp, table := atoi(r[0]), tables[atoi(r[1])]
 		record, wasDelivered := delivered[stamp]
 		isInWAL := !record.Snapshot && record.Commit >= oldest
-		if _, isPresent := present[stamp]; wasDelivered && !isPresent && !isInWAL {
+		restored, isPresent := present[stamp]
+		if isPresent && restored.Topic == deleted { // it may have been lost with an earlier topic of that name
+			delete(w.changes.Gone, stamp)
+		}
+		if wasDelivered && !isPresent && !isInWAL {
 			gone[table], w.changes.Gone[stamp] = append(gone[table], stamp), oracle.InMirror
 			if record.Topic == deleted {
 				w.changes.Gone[stamp] = oracle.WithTopic
@@ -377,11 +381,17 @@ func (w *world) excuseGone(delivered map[int64]oracle.Delivery, oldest checkpoin
 	for table, stamps := range gone {
 		w.note("%q lacks the events %v, which the WAL no longer has", table, stamps)
 		advice := "outbox replay"
-		if table == "" {
+		if table == "" || !w.hasRowOf(table, stamps) {
 			advice = ""
 		}
 		w.awaitWarning(notRestored, table, advice)
 		w.lacksHistory[table] = true
 	}
 	return w.ctx.Err() == nil
+}
+
+// hasRowOf reports whether an outbox has the row of one of the events.
+func (w *world) hasRowOf(table string, stamps []int64) bool {
+	among := strings.ReplaceAll(strings.Trim(fmt.Sprint(stamps), "[]"), " ", "|")
+	return w.value(fmt.Sprintf(`SELECT count(*) FROM %s t WHERE t::text ~ 'stamp-(%s)\.'`, table, among)) != "0"
 }

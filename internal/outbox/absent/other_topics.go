@@ -1,9 +1,7 @@
 package absent
 
 import (
-	"cmp"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -15,25 +13,33 @@ import (
 	"github.com/walrelay/walrelay/router/outbox"
 )
 
-// variable matches a part of a topic's template, or of a route's replacement, that depends on the row.
-var variable = regexp.MustCompile(`\$?\{[^}]*\}|\$\d+`)
-
 // PossibleTopics returns the used topics that the rows of the outbox schema.table can choose, or nil if they have no
 // choice. An UPDATE of the column that chooses leaves a row's event in another of them.
 func PossibleTopics(
 	cp checkpoint.Checkpoint, o router.Options, entry *outbox.Options, schema, table string,
 ) []string {
-	start, _ := entry.TopicStart(o.Prefix)
-	schema, table = topicname.Segment(schema), topicname.Segment(table)
-	names := strings.NewReplacer("{prefix}", o.Prefix, "{schema}", schema, "{table}", table)
-	pattern := variable.ReplaceAllString(names.Replace(cmp.Or(entry.Topic, entry.Route.Replacement, start+"*")), "*")
-	if !strings.Contains(pattern, "*") {
+	pattern := PatternOf(o, entry, schema, table)
+	if pattern.IsFixed() {
 		return nil
 	}
-	return slices.DeleteFunc(gapstate.EventTopics(cp, o), func(topic string) bool {
-		fits, err := path.Match(pattern, topic)
-		return !fits && err == nil // a pattern that is not understood rules no topic out
-	})
+	return slices.DeleteFunc(gapstate.EventTopics(cp, o), func(topic string) bool { return !pattern.Fits(topic) })
+}
+
+// Pattern describes the topics that the events of an outbox can choose.
+type Pattern string
+
+// PatternOf returns the Pattern of the outbox schema.table.
+func PatternOf(o router.Options, entry *outbox.Options, schema, table string) Pattern {
+	return Pattern(entry.TopicGlob(o.Prefix, topicname.Segment(schema), topicname.Segment(table)))
+}
+
+// IsFixed reports whether all events have the same topic.
+func (p Pattern) IsFixed() bool { return !strings.Contains(string(p), "*") }
+
+// Fits reports whether an event can choose a topic. A pattern that is not understood rules no topic out.
+func (p Pattern) Fits(topic string) bool {
+	fits, err := path.Match(string(p), topic)
+	return fits || err != nil
 }
 
 // HasOneOutbox reports whether all events of a connector come from one outbox, so that an id alone identifies them.

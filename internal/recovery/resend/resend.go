@@ -1,5 +1,5 @@
-// Package resend finds the events in a connector's retained WAL that their topics lack, and sends them. See "Other
-// topics" in the DESIGN.md of package recovery.
+// Package resend finds the events in a connector's retained WAL that their topics lack, and the older rows of lost
+// topics, and sends them. See "Other topics" in the DESIGN.md of package recovery.
 package resend
 
 import (
@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"math"
 	"os"
 	"slices"
 	"time"
@@ -47,6 +48,9 @@ type Options struct {
 	Tables map[uint32]Table
 	// Replay is the value of the header replay, or empty for none.
 	Replay string
+	// Sources are read with ReadRows.
+	Sources  []Source
+	ReadRows RowReader
 }
 
 // Comparison is the result of Compare. It must be closed.
@@ -54,14 +58,21 @@ type Comparison struct {
 	Progress
 	// Absent counts the records that Send sends, by topic.
 	Absent map[string]int64
+	// Older is how many of them are rows from before the WAL. Restoring is for gapstate.State.
+	Older     int64
+	Restoring map[uint32]map[string]gapstate.Window
+	// Unread has the refusal for each Source that cannot be read.
+	Unread []error
+	// Outboxes is filled by Outbox.
+	Outboxes map[uint32]*Outbox
 	// Late means that some of them will follow newer events.
 	Late bool
 	// Withheld counts the other events that the topics lack.
 	Withheld map[Reason]int64
 	// Dead lists those between Options.Delivered and Position that are dead letters, or cannot be routed.
 	Dead []checkpoint.ChangeID
-	// Gone lists the topics that may lack events from before the WAL: they are Unused, or a partition lacks its first
-	// event of the WAL.
+	// Gone lists the topics that may lack events from before the WAL: they are Unused, they lack an older row, or a
+	// partition lacks its first event of the WAL.
 	Gone []string
 	// Unused lists the connector's topics that have never had a record. HasRecords means that another one has.
 	Unused     []string
@@ -75,6 +86,10 @@ type Comparison struct {
 	numbers map[string]int32 // of topics
 	letters map[string]bool  // see undelivered.Letters.ByPosition
 	seed    maphash.Seed
+
+	older   *older
+	lost    map[string]bool // the results of isLost
+	resumed map[string]bool // the topics that a killed attempt has begun to restore
 }
 
 // Reason is why an event is not sent. Its text follows a number of events.
@@ -88,6 +103,10 @@ const (
 	Unroutable Reason = "cannot be routed with this file"
 	Emptied    Reason = "belong to partitions whose records were all removed"
 	Unmirrored Reason = "precede those with which the mirror begins"
+	Untimed    Reason = "precede the WAL, and their rows have no time"
+	Overdue    Reason = "are older than the retention, although their rows are pending"
+	Early      Reason = "precede the WAL, and their rows may have been skipped or sent to other topics"
+	Unmatched  Reason = "cannot be told from the events of the WAL that cannot be routed"
 
 	none Reason = "" // the event is sent, or its topic has it
 )
@@ -100,7 +119,9 @@ type entry struct {
 	Kind      entryKind
 	Topic     int32 // its number
 	Partition int32
+	Hash      int32  // of the key, as for its partition
 	Key       uint64 // a hash
+	Outbox    uint32 // its OID; 0 for a message
 }
 
 type entryKind uint8
@@ -117,7 +138,14 @@ func Compare(ctx context.Context, o Options) (*Comparison, error) {
 	c := &Comparison{
 		Progress: Progress{Position: o.Delivered}, Absent: map[string]int64{}, Withheld: map[Reason]int64{},
 		o: o, now: time.Now(), entries: fold.NewSpill(os.TempDir(), memory*fold.Fan, 0), numbers: map[string]int32{},
-		seed: maphash.MakeSeed(),
+		seed: maphash.MakeSeed(), older: newOlder(), lost: map[string]bool{}, resumed: map[string]bool{},
+		Restoring: map[uint32]map[string]gapstate.Window{}, Outboxes: map[uint32]*Outbox{},
+	}
+	for oid, topics := range o.State.Restoring {
+		c.Restoring[oid] = topics
+		for topic := range topics {
+			c.resumed[topic] = true
+		}
 	}
 	if err := c.compare(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -130,7 +158,7 @@ func (c *Comparison) Close() error {
 	if c.search == nil {
 		return nil
 	}
-	return errors.Join(c.search.Close(), c.entries.Close())
+	return errors.Join(c.search.Close(), c.entries.Close(), c.older.close())
 }
 
 func (c *Comparison) compare(ctx context.Context) error {
@@ -146,6 +174,9 @@ func (c *Comparison) compare(ctx context.Context) error {
 		o.OtherIDsUntil, o.OtherTopics = edited, known
 	}
 	c.search = absent.NewSearch(o)
+	if err := c.readRows(ctx, letters); err != nil {
+		return err
+	}
 	if err := c.readWAL(ctx); err != nil {
 		return err
 	}
@@ -174,6 +205,9 @@ func (c *Comparison) compare(ctx context.Context) error {
 	if c.Progress, err = PassChanges(ctx, c.o, c.Position); err != nil {
 		return err
 	}
+	if err := c.countRows(ctx, letters); err != nil {
+		return err
+	}
 	return c.count()
 }
 
@@ -197,7 +231,7 @@ func (c *Comparison) number(name string) int32 {
 // readWAL fills the entries and the search.
 func (c *Comparison) readWAL(ctx context.Context) error {
 	wal, until := c.o.WAL, c.o.WAL.DB.WALEnd
-	if c.o.Cause == gapstate.TopicsDeleted {
+	if c.o.Cause == gapstate.TopicsDeleted && c.older.count == 0 { // otherwise some rows may be left to the stream
 		until = endOf(c.o.Delivered)
 	}
 	w := &walk{o: &c.o, topics: kafka.NewTopics(c.o.Client), dryRun: true}
@@ -208,9 +242,12 @@ func (c *Comparison) readWAL(ctx context.Context) error {
 		if change.Txn != nil {
 			e.Committed = change.Txn.CommitTime.UnixMicro()
 		}
+		if change.Relation != nil {
+			e.Outbox = change.Relation.OID
+		}
 		b.Reset()
 		err := w.route(ctx, change, b)
-		if _, stops := errors.AsType[*router.StopError](err); stops || errors.Is(err, errNoDeadLetters) {
+		if isUnroutableError(err) {
 			return c.addFailed(e, isUnroutable)
 		}
 		if err != nil || b.Records() == 0 {
@@ -247,6 +284,9 @@ func (c *Comparison) addFailed(e entry, kind entryKind) error {
 	if err := c.search.Add(absent.Event{ID: []byte(noID), Position: []byte(e.ID.String())}); err != nil {
 		return err
 	}
+	if !e.ID.Before(c.o.Delivered.Next()) {
+		c.Outbox(e.Outbox).hasUnknownEvent = true
+	}
 	e.Kind = kind
 	return c.add(e)
 }
@@ -258,16 +298,17 @@ func (c *Comparison) addRecord(e entry, b *router.Batch) error {
 	if r.Dead() {
 		return c.addFailed(e, isLetter)
 	}
+	record := recordOf(b)
+	c.Outbox(e.Outbox).Topics[name] = true
+	if err := c.noteInWAL(e.Outbox, record); err != nil {
+		return err
+	}
 	if c.o.Cause == gapstate.TopicsDeleted && c.o.IsIntact(name) { // it need not be read
 		return nil
 	}
-	record := kgo.Record{Key: b.Key(r), Value: b.Value(r)}
-	for i, end := r.Headers(); i < end; i++ {
-		key, value := b.Header(i)
-		record.Headers = append(record.Headers, kgo.RecordHeader{Key: key, Value: value})
-	}
 	e.Topic, e.Key = c.number(name), maphash.Bytes(c.seed, record.Key)
 	e.Partition, _ = r.Partitions(record.Key)
+	e.Hash = router.Partition(record.Key, math.MaxInt32)
 	id := c.identify(&record)
 	err := c.search.Add(absent.Event{
 		Topic: name, ID: []byte(id), Key: record.Key, Value: record.Value, Position: []byte(e.ID.String()),
@@ -278,6 +319,17 @@ func (c *Comparison) addRecord(e entry, b *router.Batch) error {
 	return c.add(e)
 }
 
+// recordOf returns the only record in b.
+func recordOf(b *router.Batch) kgo.Record {
+	r := &b.Prefix()[0]
+	record := kgo.Record{Topic: r.Topic().Name, Key: b.Key(r), Value: b.Value(r)}
+	for i, end := r.Headers(); i < end; i++ {
+		key, value := b.Header(i)
+		record.Headers = append(record.Headers, kgo.RecordHeader{Key: key, Value: value})
+	}
+	return record
+}
+
 // decode is absent.Options.Decode.
 func (c *Comparison) decode(r *kgo.Record, letters undelivered.Letters) string {
 	if letters.IsForeign(r) {
@@ -285,6 +337,9 @@ func (c *Comparison) decode(r *kgo.Record, letters undelivered.Letters) string {
 	}
 	if n, compared := c.numbers[r.Topic]; compared {
 		c.topics[n].addRecord(r)
+	}
+	if c.wasRestored(r) { // it is no event of the WAL, even if another outbox has one with its id
+		return ""
 	}
 	return c.identify(r)
 }
@@ -376,9 +431,9 @@ func (c *Comparison) judge(e entry, verdict absent.Verdict) (send bool, _ Reason
 	switch {
 	case wasDelivered && c.o.IsIntact(t.name), t.hasRemoved(e, c.now):
 		return false, Removed
-	case wasDelivered && c.o.Cause == gapstate.CheckpointMissing && t.isEmptied(e.Partition):
+	case wasDelivered && c.o.Cause == gapstate.CheckpointMissing && t.mayBeEmptied(e):
 		return false, Emptied // nothing shows that this is another topic
-	case c.o.Cause == gapstate.CheckpointCopied && t.beginsAfter(e) && !c.o.State.WarnsOfDeletion(t.name):
+	case c.o.Cause == gapstate.CheckpointCopied && t.beginsAfter(e, slot{0, e.Partition}) && !c.o.State.WarnsOfDeletion(t.name):
 		return false, Unmirrored // its source may have removed it, by size for example
 	}
 	return true, none
@@ -390,6 +445,10 @@ func (c *Comparison) count() error {
 		send, why := c.judge(e, verdict)
 		if why != none {
 			c.Withheld[why]++
+			c.Outbox(e.Outbox).Withheld[why]++
+		}
+		if why == Emptied || why == Unmirrored {
+			c.Outbox(e.Outbox).Lacking[c.topics[e.Topic].name] = true
 		}
 		becomesLetter := send && e.Kind == isLetter
 		if isDead := becomesLetter || why == Letter || why == Unroutable; isDead && !e.ID.Before(c.o.Delivered.Next()) {

@@ -18,9 +18,12 @@ var (
 	errOtherEvents = errors.New("the server has sent other events than for the comparison")
 )
 
-// Send passes the absent events to deliver, in commit order. It creates their topics in topics. Nobody else may have
-// sent any of them since Compare.
+// Send passes the absent events to deliver: first the older rows, and then the WAL in commit order. It creates their
+// topics in topics. Nobody else may have sent any of them since Compare.
 func (c *Comparison) Send(ctx context.Context, topics *kafka.Topics, deliver func(*router.Batch) error) error {
+	if err := c.sendOlder(ctx, topics, deliver); err != nil {
+		return err
+	}
 	var listErr error
 	next, stop := iter.Pull(func(yield func(entry) bool) {
 		listErr = c.each(func(e entry, verdict absent.Verdict) error {

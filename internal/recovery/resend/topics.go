@@ -2,6 +2,8 @@ package resend
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -21,10 +23,13 @@ type topic struct {
 	retention  time.Duration // 0 if there is no limit
 
 	oldest map[int32]record               // each partition's first record
-	firsts map[int32]checkpoint.ChangeID  // the first event that each partition has
+	firsts map[slot]checkpoint.ChangeID   // the first event that each partition has
 	latest map[uint64]checkpoint.ChangeID // the last event of each key, by hash; nil unless it is compacted
 	judged map[int32]bool                 // the partitions of the events that have been judged
 }
+
+// slot is the partition of a key while the topic has count partitions. A count of 0 stands for today's placement.
+type slot struct{ count, partition int32 }
 
 // record has the time and the header position of a record.
 type record struct {
@@ -34,7 +39,7 @@ type record struct {
 
 func newTopic(name string) *topic {
 	return &topic{
-		name: name, oldest: map[int32]record{}, firsts: map[int32]checkpoint.ChangeID{}, judged: map[int32]bool{},
+		name: name, oldest: map[int32]record{}, firsts: map[slot]checkpoint.ChangeID{}, judged: map[int32]bool{},
 	}
 }
 
@@ -57,6 +62,18 @@ func (t *topic) describe(ctx context.Context, client *kafka.Client, reader *fold
 	return nil
 }
 
+// Unused returns those of the topics that are missing, or have never had a record.
+func Unused(ctx context.Context, client *kafka.Client, topics []string) ([]string, error) {
+	if len(topics) == 0 { // that would list all topics
+		return nil, nil
+	}
+	_, ends, err := fold.NewReader(client, memory).List(ctx, topics...)
+	if err != nil {
+		return nil, fmt.Errorf("check whether the topics have records: %w", err)
+	}
+	return slices.DeleteFunc(slices.Clone(topics), func(name string) bool { return fold.Span(nil, ends[name]) > 0 }), nil
+}
+
 // isUnused reports whether the topic is missing, or has never had a record.
 func (t *topic) isUnused() bool { return fold.Span(nil, t.end) == 0 }
 
@@ -69,25 +86,54 @@ func (t *topic) addRecord(r *kgo.Record) {
 
 // addFound must see each event that the topic has, in commit order.
 func (t *topic) addFound(e entry) {
-	if _, known := t.firsts[e.Partition]; !known {
-		t.firsts[e.Partition] = e.ID
+	for _, at := range slotsOf(e, 1, int32(len(t.end))) {
+		if _, known := t.firsts[at]; !known {
+			t.firsts[at] = e.ID
+		}
 	}
 	if t.latest != nil {
 		t.latest[e.Key] = e.ID
 	}
 }
 
+// slotsOf returns today's slot of an event, and those for a range of counts.
+func slotsOf(e entry, fewest, most int32) []slot {
+	slots := []slot{{0, e.Partition}}
+	for count := fewest; count <= most; count++ {
+		slots = append(slots, slot{count, e.Hash % count})
+	}
+	return slots
+}
+
+// possibleSlots returns where an event may have been written. Kafka does not show when partitions were added, but a
+// partition with an earlier record existed already.
+func (t *topic) possibleSlots(e entry) []slot {
+	fewest := int32(1)
+	for partition, oldest := range t.oldest {
+		if oldest.precedes(e) {
+			fewest = max(fewest, partition+1)
+		}
+	}
+	return slotsOf(e, fewest, int32(len(t.end)))
+}
+
+// precedes reports whether a record was written before an event's commit, or belongs to an earlier one.
+func (r record) precedes(e entry) bool {
+	sortsEarlier := r.position != "" && r.position < e.ID.String() // it may have been delivered late
+	return sortsEarlier || r.written.Before(time.UnixMicro(e.Committed))
+}
+
 // hasLater reports whether an event precedes the first one that its partition has.
-func (t *topic) hasLater(e entry) bool { return e.ID.Before(t.firsts[e.Partition]) }
+func (t *topic) hasLater(e entry) bool { return e.ID.Before(t.firsts[slot{0, e.Partition}]) }
 
 // beginsAfter is hasLater for a partition that has no earlier record either. With one, the event would be a hole.
-func (t *topic) beginsAfter(e entry) bool {
-	oldest, hasRecords := t.oldest[e.Partition]
-	if !hasRecords || oldest.position == t.firsts[e.Partition].String() { // whatever the clocks say
-		return t.hasLater(e)
+func (t *topic) beginsAfter(e entry, at slot) bool {
+	oldest, hasRecords := t.oldest[at.partition]
+	first := t.firsts[at]
+	if !hasRecords || oldest.position == first.String() { // whatever the clocks say
+		return e.ID.Before(first)
 	}
-	sortsEarlier := oldest.position != "" && oldest.position < e.ID.String() // it may have been delivered late
-	return t.hasLater(e) && !sortsEarlier && !oldest.written.Before(time.UnixMicro(e.Committed))
+	return e.ID.Before(first) && !oldest.precedes(e)
 }
 
 // hasRemoved reports whether retention or compaction explains why the topic lacks an event. Retention removes the
@@ -98,18 +144,22 @@ func (t *topic) hasRemoved(e entry, now time.Time) bool {
 	}
 	committed := time.UnixMicro(e.Committed)
 	isOld := t.retention > 0 && e.Committed != 0 && now.Sub(committed) > t.retention
-	isCut := t.start[e.Partition] > 0
-	if _, found := t.firsts[e.Partition]; found {
-		mayHaveExpired := isCut || isOld // a mirror begins at 0 with what its source still had
-		return mayHaveExpired && t.beginsAfter(e)
-	}
-	oldest, hasRecords := t.oldest[e.Partition]
-	hasEarlier := hasRecords && oldest.written.Before(committed)
-	return isCut && isOld && !hasEarlier
+	return slices.ContainsFunc(t.possibleSlots(e), func(at slot) bool {
+		isCut := t.start[at.partition] > 0
+		if _, found := t.firsts[at]; found {
+			mayHaveExpired := isCut || isOld // a mirror begins at 0 with what its source still had
+			return mayHaveExpired && t.beginsAfter(e, at)
+		}
+		oldest, hasRecords := t.oldest[at.partition]
+		hasEarlier := hasRecords && oldest.written.Before(committed)
+		return isCut && isOld && !hasEarlier
+	})
 }
 
-// isEmptied reports whether a partition has lost all its records.
-func (t *topic) isEmptied(partition int32) bool {
-	_, hasRecords := t.oldest[partition]
-	return !hasRecords && t.start[partition] > 0
+// mayBeEmptied reports whether a partition that may have had an event has lost all its records.
+func (t *topic) mayBeEmptied(e entry) bool {
+	return slices.ContainsFunc(t.possibleSlots(e), func(at slot) bool {
+		_, hasRecords := t.oldest[at.partition]
+		return !hasRecords && t.start[at.partition] > 0
+	})
 }

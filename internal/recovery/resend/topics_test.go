@@ -66,3 +66,31 @@ func TestOnlyRetentionOrCompactionExcusesAnAbsentEvent(t *testing.T) {
 		}
 	}
 }
+
+// The topic has two partitions. The absent event belongs to the second one, and to the first before that was added.
+func TestAnEventMayHaveExpiredInAFormerPartitionOfItsKey(t *testing.T) {
+	now := time.Now()
+	at := func(commit checkpoint.LSN) entry {
+		return entry{ID: checkpoint.ChangeID{CommitLSN: commit}, Hash: 1, Partition: 1, Committed: now.Add(-time.Hour).UnixMicro()}
+	}
+	for name, c := range map[string]struct {
+		start  int64          // of the first partition
+		second checkpoint.LSN // the first record of the second partition
+		want   bool
+	}{
+		"the first partition is cut":         {start: 3, second: 7, want: true},
+		"nothing is cut":                     {second: 7},
+		"the second partition was there too": {start: 3, second: 4},
+	} {
+		topic := newTopic("t")
+		topic.start, topic.end = fold.Offsets{0: c.start}, fold.Offsets{0: 9, 1: 9}
+		for partition, commit := range []checkpoint.LSN{6, c.second} {
+			headers := []kgo.RecordHeader{{Key: "position", Value: []byte(at(commit).ID.String())}}
+			topic.addRecord(&kgo.Record{Partition: int32(partition), Timestamp: now, Headers: headers})
+		}
+		topic.addFound(at(6))
+		if got := topic.hasRemoved(at(5), now); got != c.want {
+			t.Errorf("%s: removed is %t, want %t", name, got, c.want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package resend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,6 +134,13 @@ func (w *walk) handle(ctx context.Context, id checkpoint.ChangeID, c *replicatio
 // errNoDeadLetters is the error for an event that cannot be routed, if there is no dead-letter topic either.
 var errNoDeadLetters = errors.New("an event cannot be routed")
 
+// isUnroutableError reports whether an error of route is the event's fault.
+func isUnroutableError(err error) bool {
+	_, stops := errors.AsType[*router.StopError](err)
+	return stops || errors.Is(err, errNoDeadLetters)
+}
+
+// openRouter prepares route for the changes of a stream, or for existing rows if that is nil.
 func (w *walk) openRouter(ctx context.Context, stream *replication.Stream) error {
 	wal := w.o.WAL
 	o := wal.Spec.Router
@@ -152,7 +160,11 @@ func (w *walk) openRouter(ctx context.Context, stream *replication.Stream) error
 	}
 	in := routing.Input{Options: o, Topics: w.topics, Lookup: wal.Lookup, Checkpoint: wal.Live}
 	in.Lineage = lineage.New(wal.Spec.Lineage(), wal.Live)
-	r, err := routing.New(ctx, in, &routing.Stream{Source: stream, Logger: zerolog.Nop()})
+	var source *routing.Stream
+	if stream != nil {
+		source = &routing.Stream{Source: stream, Logger: zerolog.Nop()}
+	}
+	r, err := routing.New(ctx, in, source)
 	if err != nil {
 		return err
 	}
@@ -188,8 +200,13 @@ func (w *walk) addTopic(ctx context.Context, name string, c *replication.Change)
 	if entry := routing.OutboxOf(w.router, o.Router, c); entry != nil && name != o.Router.DeadLetterTopic {
 		spec = o.Topics.ForEvents(entry)
 	}
-	if w.dryRun {
-		return w.topics.Preview(ctx, []string{name}, spec)
+	if !w.dryRun {
+		return w.topics.Ensure(ctx, []string{name}, spec)
 	}
-	return w.topics.Ensure(ctx, []string{name}, spec)
+	if err := w.topics.Preview(ctx, []string{name}, spec); err != nil {
+		return err
+	}
+	t, live := w.topics.Lookup(name), &w.o.WAL.Live
+	t.KeyPartitions = min(cmp.Or(live.KeyPartitions[name], live.Partitions[name]), t.Partitions) // as a producer would
+	return nil
 }

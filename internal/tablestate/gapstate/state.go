@@ -27,6 +27,8 @@ type State struct {
 	CheckpointTopic string `json:"checkpoint_topic,omitempty"`
 	// Resending is set until recover --accept-kafka has sent all absent events.
 	Resending KafkaLoss `json:"resending,omitempty"`
+	// Restoring has, until then, the lost topics that get the older rows of an outbox, by its OID.
+	Restoring map[uint32]map[string]Window `json:"restoring,omitempty"`
 	// Jumps are the last moves forwards, whose events that command must not send.
 	Jumps []Jump `json:"jumps,omitempty"`
 	// Entries is a hash of the settings that turn rows into events. A row from before EntriesSince may have become
@@ -66,6 +68,12 @@ type State struct {
 	// Recoveries are the last ones, oldest first. Behind means that the connector has not caught up since.
 	Recoveries []Recovery `json:"recoveries,omitempty"`
 	Behind     bool       `json:"behind,omitempty"`
+}
+
+// Window says which rows a lost topic gets: those that were created at both times, or later.
+type Window struct {
+	Kept time.Time `json:"kept,omitzero"` // retention would have removed earlier ones
+	Sent time.Time `json:"sent,omitzero"` // earlier ones may never have gone to the topic
 }
 
 // Undone is a range of commits. The server gives out their LSNs again, so the times of the records count too.

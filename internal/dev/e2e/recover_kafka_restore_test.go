@@ -1,0 +1,143 @@
+package e2e
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/fold"
+)
+
+func TestALostTopicGetsTheRowsOfItsRetentionBeforeTheWAL(t *testing.T) {
+	t.Parallel()
+	for name, losesCheckpoint := range map[string]bool{"an empty cluster": true, "a deleted topic": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := &lostKafka{scenario: newScenario(t)}
+			c.events = c.name + ".events"
+			c.pg.Exec(`CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_id text NOT NULL,
+				event_type text NOT NULL DEFAULT 'paid', payload jsonb NOT NULL, created_at timestamptz DEFAULT now())`)
+			c.set(yamlMap{
+				"batch": yamlMap{"max-records": 2}, "outbox": []any{yamlMap{"table": "public.outbox", "topic": c.events, "after": "keep"}},
+				"topics": yamlMap{"partitions": 1, "config": yamlMap{"retention.ms": "86400000"}},
+			})
+			c.catchUp()
+			c.pg.Exec("INSERT INTO outbox (aggregate_id, payload, created_at) VALUES ('a', '-1', now() - interval '2 days'), ('a', '0', NULL)")
+			c.deliver(3)
+			c.renewAnchor()
+			c.deliver(2)
+			c.waitSlotReleased()
+			c.deleteTopic(c.events)
+			if losesCheckpoint {
+				c.deleteTopic(c.checkpointTopic())
+			}
+			c.write(1)
+			c.expectOutput("recover --accept-kafka --dry-run", 0, "first 3 older rows", "then 2 events",
+				"1 events are not sent, because they precede the WAL, and their rows have no time")
+			c.killAccept(3) // after two rows
+			c.killAccept(3) // after the third
+			c.accept(2)
+			c.catchUp()
+			c.wantEvents(1, 2, 3, 4, 5, 6)
+		})
+	}
+}
+
+func TestTheWarningAndItsReplayCoverOnlyTheDeletedTopic(t *testing.T) {
+	t.Parallel()
+	c := newLostKafka(t, "keep", nil)
+	c.pg.Exec("CREATE TABLE other (LIKE outbox INCLUDING ALL); TRUNCATE outbox")
+	template := c.name + ".of.{event_type}"
+	c.set(yamlMap{"outbox": []any{
+		yamlMap{"table": "public.outbox", "topic": template, "after": "keep"},
+		yamlMap{"table": "public.other", "topic": template, "after": "keep"},
+	}})
+	c.catchUp()
+	const columns = " (aggregate_id, event_type, payload) VALUES "
+	c.pg.Exec("INSERT INTO outbox" + columns + "('k', 'lost', '1'), ('k', 'intact', '2'); INSERT INTO other" + columns + "('k', 'other', '3')")
+	c.catchUp()
+	c.renewAnchor()
+	intact := c.name + ".of.intact"
+	var offsets kadm.Offsets
+	offsets.AddOffset(intact, 0, -1, -1)
+	deleted, err := kadm.NewClient(c.kafka.Client(t)).DeleteRecords(t.Context(), offsets)
+	failOn(t, err)
+	failOn(t, deleted.Error())
+	c.events = c.name + ".of.lost"
+	c.deleteTopic(c.events)
+
+	r := c.accept(0)
+	replay := "--table public.outbox --topic " + c.events + " --all --in-place"
+	if len(r.Losses) != 1 || !strings.HasSuffix(r.Losses[0], replay) {
+		t.Fatalf("losses: %q", r.Losses)
+	}
+	c.expectOutput("outbox replay --yes "+replay, 0, "sent 1 events for 1 rows")
+	c.wantEvents(1)
+	if again := c.kafka.Committed(t, intact); len(again) > 0 {
+		t.Errorf("the intact topic has got %d expired events", len(again))
+	}
+}
+
+func TestAClusterWithoutTheTablesTopicsGetsTheDeletesOfTheWAL(t *testing.T) {
+	t.Parallel()
+	for name, isCopied := range map[string]bool{"no checkpoint, and a kill": false, "a copied checkpoint": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := &lostKafka{scenario: newScenario(t)}
+			c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
+			c.set(yamlMap{"topics": yamlMap{"partitions": 1}, "snapshot": yamlMap{"mode": "initial"}})
+			c.catchUp()
+			c.renewAnchor()
+			c.pg.Exec("DELETE FROM t WHERE id = 1")
+			c.catchUp()
+			c.waitSlotReleased()
+			c.deleteTopic(c.topicOf("t"))
+			if isCopied {
+				c.mirrorCheckpoint()()
+				c.expectOutput("recover --accept-kafka --yes", 0, "only the deletes from", "must rebuild its copy")
+			} else {
+				c.deleteTopic(c.checkpointTopic())
+				kill := killpoint.Env + "=" + killpoint.Spec(killpoint.Committed, 1)
+				if code, _, _ := c.commandWith([]string{kill}, "recover", "--accept-kafka", "--yes"); code == 0 {
+					t.Fatal("the command was not killed")
+				}
+				c.waitSlotReleased()
+				c.expectOutput("recover --accept-kafka --yes", 0)
+			}
+			c.awaitEqual()
+			var ops string
+			for _, r := range c.kafka.Committed(t, c.topicOf("t")) {
+				ops += string(fold.Member(r.Value, `"op"`))
+			}
+			if ops != `"d""r"` {
+				t.Errorf("the topic has the operations %s, want the delete and the other row", ops)
+			}
+		})
+	}
+}
+
+func TestTheTransactionsOfAMirrorAreNoSignOfLostCheckpoints(t *testing.T) {
+	t.Parallel()
+	c := newLostKafka(t, "keep", nil)
+	c.deliver(1)
+	c.waitSlotReleased()
+	checkpoints, events := c.kafka.Committed(t, c.checkpointTopic()), c.kafka.Committed(t, c.events)
+	c.copyOf(c.checkpointTopic(), "compact", nil)()
+	c.copyOf(c.events, "delete", nil)()
+	for _, records := range [][]*kgo.Record{checkpoints, events} { // each client raises the epoch
+		mirror := c.kafka.Client(t, kgo.TransactionalID(c.name+"-mirror"))
+		records = slices.Clone(records)
+		for i, r := range records { // with the time of the copy
+			records[i] = &kgo.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers}
+		}
+		failOn(t, mirror.BeginTransaction())
+		failOn(t, mirror.ProduceSync(t.Context(), records...).FirstErr())
+		failOn(t, mirror.EndTransaction(t.Context(), kgo.TryCommit))
+	}
+	c.deliver(1)
+	c.wantEvents(1, 2, 3, 4)
+}
