@@ -288,6 +288,9 @@ func reportText(r replay.Report) string {
 		fmt.Fprintf(&b, "; commits %s%s to %s%s\n", t.FirstLSN, timeSuffix(t.FirstTime), t.LastLSN,
 			timeSuffix(t.LastTime))
 	}
+	if r.LastPosition != "" {
+		fmt.Fprintf(&b, "The last position is %s. After the replay, skip the live records up to it.\n", r.LastPosition)
+	}
 	return b.String()
 }
 

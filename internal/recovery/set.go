@@ -331,10 +331,9 @@ func (s *session) refuseNoSlot() error {
 // refuseBack explains why the connector cannot go back to an LSN.
 func (s *session) refuseBack(ctx context.Context, to checkpoint.LSN) error {
 	if s.Oldest == 0 {
-		return &checkpoint.Refusal{
-			What:   fmt.Sprintf("there is no anchor slot, so no WAL is retained to go back to %s", to),
-			Remedy: "walrelay snapshot -c FILE --table T re-reads the current rows",
-		}
+		return advise.With(&checkpoint.Refusal{
+			What: fmt.Sprintf("there is no anchor slot, so no WAL is retained to go back to %s", to),
+		}, s.WithoutWAL()...)
 	}
 	s.selectOrDefault(s.Oldest)
 	reach, err := s.OldestTime(ctx)

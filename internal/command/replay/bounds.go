@@ -4,12 +4,18 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
 // NewID returns a unique replay id that is valid in a topic name. It begins with the connector's name and a dot, so
@@ -61,6 +67,29 @@ func (s *session) resolveRange(ctx context.Context) error {
 	}
 	s.to = max(s.to, s.from)
 	return s.checkHorizons()
+}
+
+// checkRepairs refuses a replay up to the present if a chosen table was repaired since its start. A repair is not in
+// the WAL, so the replay would end with the values that the repair has replaced.
+func (s *session) checkRepairs() error {
+	r := s.o.Range
+	if hasEnd := r.To > 0 || !r.ToTime.IsZero(); hasEnd || s.o.Resume {
+		return nil
+	}
+	tables := slices.DeleteFunc(memberstate.UndoneReads(s.Live.Members, max(s.from, r.From)), s.tables.omits)
+	if len(tables) == 0 {
+		return nil
+	}
+	command := advise.Resend(tables[0])
+	for _, table := range tables[1:] {
+		command += " --table " + quoting.Shell(table)
+	}
+	return advise.With(&checkpoint.Refusal{
+		What: "a repair, as after a migration, has come after the start of the range for " + wording.List(tables, shownTables),
+		Risk: "a replay lacks the repair, so a consumer would go back to the values from before it",
+	},
+		"for the current rows, run: "+problem.Run(command),
+		fmt.Sprintf("or, for the history, give the replay an end, such as --to-lsn %s", s.to))
 }
 
 // checkReversed distinguishes a reversed range from an empty one in a pause between commits. It is reversed if a

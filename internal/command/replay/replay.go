@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/connector"
@@ -101,7 +102,7 @@ type session struct {
 // invalid range and a *checkpoint.Refusal if the replay is impossible or unsafe.
 func Run(ctx context.Context, o Options) (Report, error) {
 	s := &session{o: o, base: context.WithoutCancel(ctx)}
-	s.Spec = &s.o.Spec
+	s.Spec, s.Chosen = &s.o.Spec, o.Tables
 	s.catchUp = catchup.New(o.CatchUpReaders, o.Logger)
 	defer s.close()
 	report, err := s.run(ctx)
@@ -151,6 +152,9 @@ func (s *session) run(ctx context.Context) (Report, error) {
 	if err := s.selectTables(ctx); err != nil {
 		return Report{}, err
 	}
+	if err := s.checkRepairs(); err != nil {
+		return Report{}, err
+	}
 	s.report = Report{ID: o.ID, From: s.from.String(), To: s.to.String(), DryRun: o.DryRun, Prefix: o.Prefix}
 	if o.DryRun {
 		err = own.CheckTopic(ctx)
@@ -163,7 +167,7 @@ func (s *session) run(ctx context.Context) (Report, error) {
 	if err := s.deliver(ctx, cp); err != nil {
 		return Report{}, err
 	}
-	s.report.Topics = s.counts.list()
+	s.report.Topics, s.report.LastPosition = s.counts.list(), s.counts.lastPosition()
 	for _, t := range s.report.Topics {
 		s.report.Records += t.Records
 	}
@@ -233,12 +237,10 @@ func (s *session) inspect(ctx context.Context) error {
 		return err
 	}
 	if !found || anchor.Invalidation != "" {
-		return &checkpoint.Refusal{
+		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("the anchor slot %s does not exist or is lost, so no WAL is retained for replay", name),
-			Remedy: "run the connector with replay.retain-wal and replay.retain-time above 0: " +
-				"it creates the anchor slot, and replay is possible from then on; walrelay snapshot re-reads the " +
-				"current rows",
-		}
+		}, append(s.WithoutWAL(), "for later replays, run the connector with replay.retain-wal and replay.retain-time "+
+			"above 0, which creates the anchor slot")...)
 	}
 	cfg, err := s.Config()
 	if err != nil {

@@ -20,6 +20,8 @@ type Report struct {
 	Transactions int64        `json:"transactions"` // with Options.Tables, only those with records
 	Records      int64        `json:"records"`
 	Topics       []TopicCount `json:"topics"`
+	// LastPosition is the header position of the last record. A consumer skips the live records up to it.
+	LastPosition string `json:"last_position,omitempty"`
 }
 
 // TopicCount is the report for one topic. Records includes tombstones and dead letters.
@@ -40,6 +42,7 @@ type counts struct {
 	last      *router.Topic
 	lastCount *topicCount
 	total     int64
+	lastSeq   uint64 // of the last record in its transaction
 }
 
 type topicCount struct {
@@ -49,9 +52,9 @@ type topicCount struct {
 }
 
 func (n *counts) add(b *router.Batch, from int, c *replication.Change) {
-	commit, at := c.LSN-1, time.Time{} // as in a message's position header
+	commit, seq, at := c.LSN-1, uint64(0), time.Time{} // as in a message's position header
 	if c.Txn != nil {
-		commit, at = c.Txn.CommitLSN, c.Txn.CommitTime
+		commit, seq, at = c.Txn.CommitLSN, c.Seq, c.Txn.CommitTime
 	}
 	b.Added(from, func(t *router.Topic, copies int, tombstone, dead bool) {
 		if t != n.last {
@@ -71,13 +74,21 @@ func (n *counts) add(b *router.Batch, from int, c *replication.Change) {
 		if dead {
 			n.lastCount.dead++
 		}
-		n.lastCount.latest, n.lastCount.lastTime = commit, at
+		n.lastCount.latest, n.lastCount.lastTime, n.lastSeq = commit, at, seq
 	})
 }
 
 // endsWith reports whether the last record belongs to the transaction with this commit LSN.
 func (n *counts) endsWith(commit checkpoint.LSN) bool {
 	return n.lastCount != nil && n.lastCount.latest == commit
+}
+
+// lastPosition returns that of the last record, or "" if there is none.
+func (n *counts) lastPosition() string {
+	if n.lastCount == nil {
+		return ""
+	}
+	return checkpoint.ChangeID{CommitLSN: n.lastCount.latest, Seq: n.lastSeq}.String()
 }
 
 func (n *counts) list() []TopicCount {

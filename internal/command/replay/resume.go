@@ -99,8 +99,9 @@ func (s *session) checkRetained(cp checkpoint.Checkpoint) error {
 		What: fmt.Sprintf("replay %s is at %s, but the anchor slot has since advanced to %s",
 			s.o.ID, cp.Position.LSN, s.Oldest),
 		Risk: "the changes in between are no longer in the WAL, and the server would skip them silently",
-	},
+	}, append([]string{
 		"delivered records are kept",
 		fmt.Sprintf("run a new replay with --from-lsn %s, which leaves that gap", s.Oldest),
-		"raise replay.retain-wal and replay.retain-time to have more time to resume")
+		"raise replay.retain-wal and replay.retain-time to have more time to resume",
+	}, s.WithoutWAL()...)...)
 }

@@ -51,6 +51,12 @@ func (f *tableFilter) wants(rel *replication.Relation) bool {
 	return f.pass
 }
 
+// omits reports whether the filter leaves out a table.
+func (f *tableFilter) omits(table string) bool {
+	_, chosen := f.seen[table]
+	return f.seen != nil && !chosen
+}
+
 // unseen returns the tables that had no change.
 func (f *tableFilter) unseen() (list []string) {
 	for t, seen := range f.seen {

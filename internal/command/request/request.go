@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -121,12 +122,10 @@ func (o *target) checkCaptured(tables []string) error {
 		schema, table, _ := strings.Cut(name, ".")
 		switch {
 		case glob.Any(o.Publications.Outbox, name):
-			refused = append(refused, &checkpoint.Refusal{
+			refused = append(refused, advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("%s is an outbox table", name),
 				Risk: "its rows are events, and consumers would get each of them a second time",
-				Remedy: "use walrelay replay to deliver events again; outbox[].snapshot selects the rows that " +
-					"become events on a first start",
-			})
+			}, "to send them to new topics, run: "+advise.RunReplayOutbox(name, "", false)))
 		case o.leaves[name] == nil && !o.Publications.Match(schema, table):
 			advice := ""
 			if strings.Contains(name, `"`) {

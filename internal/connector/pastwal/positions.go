@@ -3,10 +3,13 @@ package pastwal
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -111,8 +114,29 @@ func (s *Reader) RefuseOld(lsn checkpoint.LSN, reach time.Time) error {
 		What: fmt.Sprintf("%s older than the WAL that the anchor slot retains: the oldest LSN available is %s%s",
 			what, s.Oldest, when),
 		Risk: "earlier changes are no longer in the WAL, and the server would skip them silently",
-	},
-		fmt.Sprintf("start at --from-lsn %s (for checkpoint set, --lsn)", s.Oldest),
-		"older changes are in the topics, and walrelay snapshot -c FILE --table T sends a table's current rows",
-		"raise replay.retain-wal and replay.retain-time to reach further back from now on")
+	}, slices.Concat(
+		[]string{fmt.Sprintf("start at --from-lsn %s (for checkpoint set, --lsn)", s.Oldest), "older changes are in the topics"},
+		s.WithoutWAL(),
+		[]string{"raise replay.retain-wal and replay.retain-time to reach further back from now on"})...)
+}
+
+// WithoutWAL returns the steps that send the rows of the chosen tables, for a range that the WAL does not have.
+func (s *Reader) WithoutWAL() (steps []string) {
+	const rows, events = "for a table's current rows, run: ", "for the events whose rows an outbox still has, run: "
+	outboxes := s.Spec.Publications.Outbox
+	for _, table := range s.Chosen {
+		if glob.Any(outboxes, table) {
+			steps = append(steps, events+advise.RunReplayOutbox(table, "", false))
+		} else {
+			steps = append(steps, rows+problem.Run(advise.Resend(table)))
+		}
+	}
+	if steps != nil {
+		return steps
+	}
+	steps = []string{rows + problem.Run(advise.Resend("T"))}
+	if len(outboxes) > 0 {
+		steps = append(steps, events+advise.RunReplayOutbox("OUTBOX", "", false))
+	}
+	return steps
 }

@@ -29,6 +29,8 @@ func SlotUnique() string { return strings.ToLower(rand.Text()[:8]) }
 type Reader struct {
 	Spec *connector.Spec
 	Live checkpoint.Checkpoint // the connector's
+	// Chosen holds the tables that the command is about, for its advice. It is empty for all.
+	Chosen []string
 
 	Conn   *replication.Conn
 	Lookup *lookup.Lookup

@@ -216,7 +216,7 @@ func (s *shop) killAndReplay() {
 	eventually(func() bool { return len(s.eventsBehind()) == 0 && s.compareFollower("users").rows == 0 })
 	prefix := "replay." + s.Name + ".year" // which the printed ACLs cover
 	code, output := s.relay.command("replay", "--table", "users", "--topic-prefix", prefix,
-		"--from-time", from.Format(time.RFC3339))
+		"--from-time", from.Format(time.RFC3339), "--to-time", time.Now().Format(time.RFC3339Nano))
 	if code != 0 {
 		s.report.fault(needlessCalls, 1, "replay exits with %d: %s", code, output)
 		return

@@ -3,6 +3,7 @@
 package memberstate
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -50,4 +51,15 @@ func HasNoKey(m checkpoint.Member) bool { return m.Entries != nil && len(m.Key)+
 func Omits(m checkpoint.Member, op rune) bool {
 	sends := func(e checkpoint.Entry) bool { return strings.ContainsRune(e.Sends, op) }
 	return len(m.Entries) > 0 && !slices.ContainsFunc(m.Entries, sends)
+}
+
+// UndoneReads returns the tables whose last re-read is undone by sending the changes from lsn again. Those may have
+// values from before a rewrite, or rows that a filter now excludes. An unfinished repair cannot go back either.
+func UndoneReads(members map[string]checkpoint.Member, lsn checkpoint.LSN) (tables []string) {
+	for _, table := range slices.Sorted(maps.Keys(members)) {
+		if m := members[table]; IsCaptured(m) && !m.Outbox && (m.ReadAt > lsn || m.Repair != nil) {
+			tables = append(tables, table)
+		}
+	}
+	return tables
 }
