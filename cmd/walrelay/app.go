@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
@@ -40,9 +41,9 @@ type app struct {
 	env            func(string) (string, bool)
 	stdout, stderr io.Writer
 
-	configFile string   // value of -c, until findConfig
-	brokers    []string // of configFile, once it is read
-	label      string   // begins the errors and warnings of one of several files
+	configFile string       // value of -c, until findConfig
+	local      advise.Local // of configFile, once it is read
+	label      string       // begins the errors and warnings of one of several files
 	logLevel   choice
 	logFormat  choice
 
@@ -119,9 +120,8 @@ func (a *app) readConfig() (config.Config, error) {
 			strings.Join(files, " or -c "))
 	}
 	c, err := config.Load(a.configFile, a.env)
-	if _, done := a.stderr.(adviceWriter); !done { // a reload comes here again
-		a.brokers = c.Kafka.Brokers
-		a.stderr = a.advice(a.stderr)
+	if a.local.File == "" { // a reload comes here again
+		a.local = advise.Local{File: a.configFile, Brokers: c.Kafka.Brokers}
 	}
 	if err != nil {
 		return config.Config{}, err
@@ -179,7 +179,7 @@ func (a *app) exit(cmd *cobra.Command, err error) int {
 		}
 		return exitUsage
 	}
-	text, code := formatError(err, "walrelay: "+a.label, lineWidth(a.stderr)), exitCode(err)
+	text, code := formatError(err, a.local, "walrelay: "+a.label, lineWidth(a.stderr)), exitCode(err)
 	if code == exitRefused && cmd.Name() == "run" {
 		// The link comes first, because it is the same for every refusal, and a supervisor shows a process's last lines.
 		text = "For help with the following refusal, see " + problem.RunbookURL + "the-start-is-refused\n" + text

@@ -157,6 +157,7 @@ func (a *app) printCheck(r check.Report, summary *check.Summary, f checkFlags) e
 	if f.output.value == "json" {
 		return printJSON(a.stdout, out)
 	}
+	r = r.At(a.local)
 	text := r.Brief(lineWidth(a.stdout))
 	if f.verbose || f.migration != "" { // a reviewer needs every effect of a migration
 		text = r.Format(lineWidth(a.stdout))
@@ -171,7 +172,7 @@ func (a *app) printCheck(r check.Report, summary *check.Summary, f checkFlags) e
 	if out.Problems+out.Warnings > 0 {
 		text += fmt.Sprintf("%-10s %s\n", "see:", problem.SourceURL+f.manualPage())
 	}
-	_, err := fmt.Fprint(a.advice(a.stdout), check.FormatColumns(out.Columns)+text+r.Totals())
+	_, err := fmt.Fprint(a.stdout, check.FormatColumns(out.Columns)+text+r.Totals())
 	return err
 }
 

@@ -148,7 +148,7 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 	if err := printJSON(a.stdout, r); err != nil {
 		return err
 	}
-	_, err = fmt.Fprint(a.stderr, afterSet(r))
+	_, err = fmt.Fprint(a.stderr, a.local.Complete(afterSet(r)))
 	return err
 }
 
@@ -168,7 +168,7 @@ const acceptLoss = "Accept this loss now? It cannot be undone."
 // asker returns a function that shows a text, and asks the question unless yes is set.
 func (a *app) asker(ctx context.Context, yes bool, question string) func(text string) error {
 	return func(text string) error {
-		if yes {
+		if text = a.local.Complete(text); yes {
 			_, err := fmt.Fprintln(a.stderr, text)
 			return err
 		}

@@ -115,7 +115,7 @@ func (a *app) dev(ctx context.Context, o sandbox.Options, paths []string) (err e
 		return err
 	}
 	if err != nil {
-		a.devNotify(strings.TrimSpace(formatError(err, "  ", 0)))
+		a.devNotify(strings.TrimSpace(formatError(err, a.local, "  ", 0)))
 	}
 	return commandExit(code)
 }

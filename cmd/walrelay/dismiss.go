@@ -94,7 +94,7 @@ func (a *app) dismiss(ctx context.Context, f dismissFlags) error {
 		return printJSON(a.stdout, out)
 	}
 	if f.id == "" {
-		_, err := fmt.Fprint(a.advice(a.stdout), warningsText(out.Warnings, true))
+		_, err := fmt.Fprint(a.stdout, a.local.Complete(warningsText(out.Warnings, true)))
 		return err
 	}
 	if len(out.Warnings) == 0 {
@@ -152,8 +152,9 @@ func noSuchWarning(f dismissFlags) error {
 	if f.table != nil {
 		what += fmt.Sprintf(" and the table %q", *f.table)
 	}
-	return errors.New(what + ", so nothing was done; a warning about the setup ends with its cause, or with accept in " +
-		"the file; list the stored warnings with: walrelay dismiss -c FILE")
+	return advise.Wrap(errors.New(what+", so nothing was done"),
+		"a warning about the setup ends with its cause, or with accept in the file",
+		"list the stored warnings with: "+problem.Run("walrelay dismiss -c FILE"))
 }
 
 func (a *app) confirmDismissal(ctx context.Context, f dismissFlags, warnings []tablestate.Stored) error {
@@ -161,7 +162,7 @@ func (a *app) confirmDismissal(ctx context.Context, f dismissFlags, warnings []t
 	if f.output.value == "json" {
 		to = a.stderr
 	}
-	if _, err := fmt.Fprint(a.advice(to), warningsText(warnings, false)); err != nil || f.yes {
+	if _, err := fmt.Fprint(to, a.local.Complete(warningsText(warnings, false))); err != nil || f.yes {
 		return err
 	}
 	return a.confirm(ctx, "End these warnings? Nothing is sent or repaired.")

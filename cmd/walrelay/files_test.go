@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/walrelay/walrelay/internal/advise"
 )
 
 // inPair moves to a directory with the files of two connectors, and an invalid one.
@@ -41,7 +43,7 @@ func runSteps(t *testing.T, args string, codes map[string]int) (code int, stdout
 		set.eventsFirst()
 		set.each(t.Context(), func(f *fileRun) error {
 			if code := codes[f.config.Name]; code != 0 {
-				return &exitError{code, errors.New("run walrelay status -c FILE")}
+				return &exitError{code, advise.Wrap(errors.New("it broke"), "run walrelay status -c FILE")}
 			}
 			return nil
 		})
@@ -75,7 +77,7 @@ func TestACommandRunsForEveryFile(t *testing.T) {
 		{"-c events.yaml -c tables.yaml", nil, 0, "done shop\n", "warning: -c is repeated, so events.yaml is ignored"},
 		{"tables.yaml", nil, exitUsage, "", "name the files after -c"},
 		{"-c bad.yaml tables.yaml", nil, exitUsage, tables, "the configuration bad.yaml has"},
-		{"", map[string]int{"shop-events": exitRefused}, exitRefused, tables, "events.yaml: run walrelay status -c events.yaml"},
+		{"", map[string]int{"shop-events": exitRefused}, exitRefused, tables, "fix: run walrelay status -c events.yaml"},
 		{"", map[string]int{"shop-events": exitRefused, "shop": exitDifference}, exitDifference, "", "-c tables.yaml"},
 		{"", map[string]int{"shop-events": exitFailed, "shop": exitDifference}, exitFailed, "", "-c tables.yaml"},
 	} {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -89,11 +88,7 @@ func (a *app) find(ctx context.Context, args []string, f findFlags) error {
 	}
 	o.Timeout, o.Polling = find.DefaultTimeout, c.Source.Mode == config.ModePolling
 	o.EventTopics = wiring.EventTopicGlobs(c)
-	o.Advise = func(text string) string {
-		var completed strings.Builder
-		_, _ = a.advice(&completed).Write([]byte(c.Redactor().Replace(text))) // a Builder never fails
-		return completed.String()
-	}
+	o.Redact, o.Local = c.Redactor().Replace, a.local
 	answer, err := find.Run(ctx, o)
 	if err != nil {
 		return err

@@ -51,9 +51,9 @@ func (a *app) printDraftCheck(report check.Report, summary *check.Summary, verbo
 		text += summary.Selection() + "\n"
 	}
 	if unexpected := report.Unexpected(); len(unexpected) > 0 {
-		text += unexpected.Brief(0) + "\n"
+		text += unexpected.At(a.local).Brief(0) + "\n"
 	}
-	_, err := fmt.Fprint(a.advice(a.stdout), text)
+	_, err := fmt.Fprint(a.stdout, text)
 	return err
 }
 

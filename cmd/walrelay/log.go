@@ -24,7 +24,7 @@ func newLogger(c config.Config, stderr io.Writer) (zerolog.Logger, error) {
 // newReloadableLogger is newLogger with settings that can change for all derived loggers. The writers in also get each
 // line as JSON, with secrets not masked.
 func newReloadableLogger(c config.Config, stderr io.Writer, also ...io.Writer) (zerolog.Logger, *logSettings, error) {
-	s := &logSettings{to: unescaped(stderr), flag: logFlag(stderr)}
+	s := &logSettings{to: unescaped(stderr)}
 	s.addSecrets(c)
 	var w io.Writer = s
 	if c.Log.Format == config.LogConsole || c.Log.Format == config.LogAuto && isTerminal(stderr) {
@@ -49,7 +49,6 @@ func escapeMessage(event map[string]any) error {
 // that do not print their value; masking is a fallback for errors from drivers.
 type logSettings struct {
 	to      io.Writer
-	flag    string // replaces filePlaceholder
 	level   atomic.Int32
 	configs []config.Config // all that this process has tried, because a replaced secret may still be valid
 	secrets atomic.Pointer[strings.Replacer]
@@ -75,8 +74,7 @@ func (s *logSettings) Sample(level zerolog.Level) bool { return int32(level) >= 
 // Write writes the line with a single call, so that concurrent lines do not interleave. It returns len(p), because
 // masking is not a short write.
 func (s *logSettings) Write(p []byte) (int, error) {
-	line := strings.ReplaceAll(s.secrets.Load().Replace(string(p)), filePlaceholder, s.flag)
-	if _, err := io.WriteString(s.to, line); err != nil {
+	if _, err := io.WriteString(s.to, s.secrets.Load().Replace(string(p))); err != nil {
 		return 0, fmt.Errorf("write log: %w", err)
 	}
 	return len(p), nil

@@ -167,7 +167,7 @@ func shownInStatus(t *testing.T, width int, list ...problem.Problem) string {
 	}
 	var rows statusRows
 	rows.addProblems(received.Details, false)
-	return rows.format(width)
+	return rows.format(advise.Local{}, width)
 }
 
 // After -rewrite, read the file as the person on call would.
@@ -181,8 +181,8 @@ func TestEveryProblemCodeHasAnExample(t *testing.T) {
 		}
 		fmt.Fprintf(&got, "# status: %s\n%s\n", code, shownInStatus(t, terminalWidth, own...))
 	}
-	fmt.Fprintf(&got, "# a refused start\n%s\n", formatError(missingSlot(), "walrelay: ", terminalWidth))
-	fmt.Fprintf(&got, "# a refused first start\n%s\n", formatError(unpreparedServer(), "walrelay: ", terminalWidth))
+	fmt.Fprintf(&got, "# a refused start\n%s\n", formatError(missingSlot(), advise.Local{}, "walrelay: ", terminalWidth))
+	fmt.Fprintf(&got, "# a refused first start\n%s\n", formatError(unpreparedServer(), advise.Local{}, "walrelay: ", terminalWidth))
 	const grant = `GRANT SELECT ON "public"."orders" TO "walrelay"`
 	report := check.Report{
 		{Status: check.OK, Area: "postgres", Message: "wal_level is logical"},
@@ -236,7 +236,7 @@ func TestTheTextOfAUserIsNeverShownAsACommand(t *testing.T) {
 			serverProblem("42501", name), connector.Describe(refusal), skippedEvents("public."+name),
 			survey.SetAside{Table: name, Reason: name, Remedy: "rename " + name}.Problem())
 		for width := 0; width <= 120; width += 3 {
-			for line := range strings.Lines(shownInStatus(t, width, list...) + formatError(refusal, "walrelay: ", width)) {
+			for line := range strings.Lines(shownInStatus(t, width, list...) + formatError(refusal, advise.Local{}, "walrelay: ", width)) {
 				line = strings.TrimPrefix(strings.TrimSpace(line), "fix: ")
 				if strings.HasPrefix(line, "walrelay reset") || strings.HasPrefix(line, "DROP") {
 					t.Fatalf("%q at width %d has the line %s", name, width, line)
@@ -251,7 +251,7 @@ func TestACommandInASentenceIsNotWrapped(t *testing.T) {
 		`walrelay snapshot -c FILE --table 'public.a; b and a rather long name' --approve`,
 		`BEGIN; DELETE FROM "public"."a; b" WHERE published_at IS NOT NULL AND id < 100; COMMIT`,
 	} {
-		text := formatError(advise.Wrap(errors.New("it broke"), "if you want that, run "+command+"; or wait"), "", 40)
+		text := formatError(advise.Wrap(errors.New("it broke"), "if you want that, run "+command+"; or wait"), advise.Local{}, "", 40)
 		if !strings.Contains(text, command+";\n") {
 			t.Error(text)
 		}

@@ -9,6 +9,8 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
+	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/request"
 	"github.com/walrelay/walrelay/internal/config"
@@ -135,8 +137,8 @@ func applySkip(ctx context.Context, c config.Config, skip waiting.Skip) (string,
 	}
 	n, err := polling.New(wiring.Polling(c, o, zerolog.Nop())).Skip(ctx, skip)
 	if err == nil && n == 0 {
-		err = errors.New("nothing was skipped: the event was delivered, or another one waits before it; " +
-			"see walrelay status -c FILE")
+		err = advise.Wrap(errors.New("nothing was skipped: the event was delivered, or another one waits before it"),
+			"see "+problem.Run("walrelay status -c FILE"))
 	}
 	return fmt.Sprintf("skipped; dead letters written: %d", n), err
 }

@@ -108,7 +108,7 @@ func (a *app) repairPolled(ctx context.Context, c config.Config, f verifyFlags) 
 	if f.output.value == "json" {
 		err = printJSON(a.stdout, report)
 	} else {
-		_, err = fmt.Fprintln(a.advice(a.stdout), quoting.TerminalLines(strings.Join(report.Notes, "\n")))
+		_, err = fmt.Fprintln(a.stdout, a.local.Complete(quoting.TerminalLines(strings.Join(report.Notes, "\n"))))
 	}
 	if err == nil && report.Differences > 0 {
 		err = &exitError{exitDifference, fmt.Errorf("%d events are undelivered", report.Differences)}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/survey"
 )
@@ -20,7 +18,7 @@ func TestEachRemedyHasItsOwnLineAndTheRealFile(t *testing.T) {
 	var out strings.Builder
 	refusal := advise.With(&checkpoint.Refusal{What: "it broke", Risk: "rows"}, "wait (a day; no more)",
 		"ask the table's owner", problem.Run(`DROP TABLE "a; b"`), "then "+problem.Run(`walrelay verify -c FILE --table 'a'\''; b'`))
-	_, _ = fmt.Fprint(adviceWriter{&out, "my shop.yaml", nil}, formatError(refusal, "! ", 0))
+	out.WriteString(formatError(refusal, advise.Local{File: "my shop.yaml"}, "! ", 0))
 	const want = `! it broke
   impact: rows
   fix: wait (a day; no more);
@@ -47,28 +45,30 @@ func TestRemediesAreFoundInWrappedErrorsAndNotInText(t *testing.T) {
   fix: new
 ! no table a; to resolve: b
 `
-	if got := formatError(err, "! ", 0); got != want {
+	if got := formatError(err, advise.Local{}, "! ", 0); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 
 func TestAnErrorKeepsItsOwnLayout(t *testing.T) {
 	const steps = "Next:\n  psql -v ON_ERROR_STOP=1 -f shop.yaml.sql postgres://postgres@db.example.com:5432/shop"
-	if got := formatError(errors.New(steps), "! ", 60); got != "! "+steps+"\n" {
+	if got := formatError(errors.New(steps), advise.Local{}, "! ", 60); got != "! "+steps+"\n" {
 		t.Errorf("got\n%s", got)
 	}
 }
 
-func TestTheLogStaysJSONWithTheRealFile(t *testing.T) {
-	var out strings.Builder
-	log, err := newLogger(config.Default(), adviceWriter{&out, `a"b.yaml`, nil})
-	if err != nil {
-		t.Fatal(err)
-	}
-	log.Warn().Msg("walrelay verify -c FILE")
-	var line struct{ Message string }
-	if err := json.Unmarshal([]byte(out.String()), &line); err != nil || line.Message != `walrelay verify -c 'a"b.yaml'` {
-		t.Errorf("%s: %v", &out, err)
+func TestTheUsersTextIsNotTakenForAdvice(t *testing.T) {
+	const table = "public.walrelay run -c FILE"
+	refusal := advise.With(&checkpoint.Refusal{What: "row 1 has walrelay run -c FILE", Risk: "x -c FILE"},
+		"drop "+table+`, or "a walrelay run -c FILE", with walrelay reset -c FILE`,
+		problem.Run(advise.Verify("it's kafka-acls.sh --bootstrap-server HOST:PORT walrelay run -c FILE")))
+	const want = `row 1 has walrelay run -c FILE
+impact: x -c FILE
+fix: drop public.walrelay run -c FILE, or "a walrelay run -c FILE", with walrelay reset -c shop.yaml;
+       walrelay verify -c shop.yaml --table 'it'\''s kafka-acls.sh --bootstrap-server HOST:PORT walrelay run -c FILE'
+`
+	if got := formatError(refusal, advise.Local{File: "shop.yaml", Brokers: []string{"k:9092"}}, "", 0); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 
@@ -92,7 +92,7 @@ func TestAWaitShowsTheRemedyOfItsRefusalWithTheRealBrokers(t *testing.T) {
 	}
 	for address, brokers := range map[string][]string{"HOST:PORT": nil, "'a:1,[::1]:2'": {"a:1", "[::1]:2"}} {
 		var out strings.Builder
-		s := statusOutput{brokers: brokers}
+		s := statusOutput{local: advise.Local{Brokers: brokers}}
 		s.Details = []problem.Problem{connector.Describe(err)}
 		if err := s.write(&out, s.Since); err != nil {
 			t.Fatal(err)
@@ -107,7 +107,7 @@ func TestAWaitShowsTheRemedyOfItsRefusalWithTheRealBrokers(t *testing.T) {
 
 func TestAHintIsTheFixOfACommandButNotOfTheStatus(t *testing.T) {
 	err := problem.Credentials.Wrap(fmt.Errorf("start: %w", connect.Hint(errors.New("denied"), "check the user")))
-	if got := formatError(err, "! ", 0); got != "! start: denied\n  fix: check the user\n" {
+	if got := formatError(err, advise.Local{}, "! ", 0); got != "! start: denied\n  fix: check the user\n" {
 		t.Errorf("got\n%s", got)
 	}
 	m := connector.Describe(err).Explain()

@@ -93,7 +93,7 @@ func (a *app) remove(ctx context.Context, yes bool, scope reset.Options, consequ
 			if start != nil {
 				text += c.Redactor().Replace(nextStart(f))
 			}
-			if yes {
+			if text = a.local.Complete(text); yes {
 				_, err := fmt.Fprint(a.stderr, text)
 				return err
 			}
@@ -146,7 +146,7 @@ func nextStart(f reset.Found) (text string) {
 	text += "Warning: the next start needs these fixes first. After the reset, walrelay check -c FILE --fix prints " +
 		"the scripts for an administrator.\n"
 	for _, err := range f.Obstacles {
-		text += formatError(err, "- ", 0)
+		text += formatError(err, advise.Local{}, "- ", 0)
 	}
 	return text
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/units"
 	"github.com/walrelay/walrelay/internal/config"
@@ -72,10 +73,9 @@ func newStatusCommand(a *app) *cobra.Command {
 type statusOutput struct {
 	relay.Status
 	reloadStatus
-	Mode    string                `json:"mode,omitempty"` // set only in polling mode
-	Outbox  []polling.TableStatus `json:"tables,omitempty"`
-	file    string                // the connector's configuration file, if it is known
-	brokers []string              // of that file
+	Mode   string                `json:"mode,omitempty"` // set only in polling mode
+	Outbox []polling.TableStatus `json:"tables,omitempty"`
+	local  advise.Local          // of the connector's configuration file, if that is known
 }
 
 // status shows one connector: that at addr, or else that of the configuration.
@@ -102,7 +102,7 @@ func (a *app) status(ctx context.Context, f statusFlags, addr string) error {
 	}
 	s, body, err := getStatus(ctx, addr, c.Admin.Token.Reveal(), name)
 	if name != "" {
-		s.file, s.brokers = a.configFile, c.Kafka.Brokers
+		s.local = advise.Local{File: a.configFile, Brokers: c.Kafka.Brokers}
 	}
 	_, absent := errors.AsType[absentError](err)
 	switch {
@@ -154,7 +154,7 @@ func (a *app) offline(ctx context.Context, f statusFlags, cause error) error {
 	if err != nil {
 		return err
 	}
-	s := statusOutput{Status: relay.Offline(ctx, o), file: a.configFile, brokers: c.Kafka.Brokers}
+	s := statusOutput{Status: relay.Offline(ctx, o), local: a.local}
 	if f.output.value == "json" {
 		err = printJSON(a.stdout, s)
 	} else {
@@ -270,7 +270,8 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 	if !since.IsZero() {
 		doing += " for " + units.Duration(now.Sub(since))
 	}
-	line(cmp.Or(s.Name, "walrelay"), "%s", doing)
+	line(cmp.Or(s.Name, "walrelay"), "%s: %s", s.verdict(), doing)
+	rows.addProblems(s.Details, false)
 	switch {
 	case s.Mode != "":
 		line("lag", "%s (oldest pending row)", units.Duration(seconds(s.LagSeconds)))
@@ -341,10 +342,20 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 	for _, text := range s.WaitingFor {
 		line("waiting for", "%s", text)
 	}
-	rows.addProblems(s.Details, false)
 	rows.addProblems(s.Notes, true)
-	_, err := io.WriteString(adviceWriter{w, cmp.Or(s.file, "FILE"), s.brokers}, rows.format(lineWidth(w)))
+	_, err := io.WriteString(w, rows.format(s.local, lineWidth(w)))
 	return err
+}
+
+// verdict agrees with the exit code.
+func (s *statusOutput) verdict() string {
+	switch {
+	case phase.Ready(s.Phase, s.Problems) != nil:
+		return "NOT OK"
+	case len(s.Details) > 0, s.DeadLetters > 0, s.LagSeconds > lagWarning:
+		return "needs attention"
+	}
+	return "ok"
 }
 
 const blockedByEvent = "blocked by an event"

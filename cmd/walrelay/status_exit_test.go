@@ -62,7 +62,9 @@ func TestTheExitCodeOfStatusIsAHealthCheck(t *testing.T) {
 
 func TestTheCommandsOfStatusCanBePasted(t *testing.T) {
 	addr := serveAdmin(t, admin.Options{Status: func() any {
-		report := problem.NewReport(problem.Warnings(problem.Other, "run walrelay verify -c FILE"))
+		report := problem.NewReport([]problem.Problem{
+			{Code: problem.Other, Warning: true, Text: "it broke", Command: "walrelay verify -c FILE"},
+		})
 		return map[string]any{"name": "shop", "phase": phase.Streaming, "details": report.Details}
 	}})
 	t.Chdir(t.TempDir())

@@ -62,14 +62,14 @@ func (r *statusRows) addProblems(details []problem.Problem, areNotes bool) {
 	}
 }
 
-func (r statusRows) format(width int) string {
+func (r statusRows) format(local advise.Local, width int) string {
 	column := 0
 	for _, row := range r {
 		column = max(column, len(row.label))
 	}
 	var b strings.Builder
 	for _, row := range r {
-		b.WriteString(advise.Format(row.Message, fmt.Sprintf("%-*s  ", column, row.label), width))
+		b.WriteString(advise.Format(local.Message(row.Message), fmt.Sprintf("%-*s  ", column, row.label), width))
 	}
 	return b.String()
 }

@@ -46,7 +46,9 @@ func TestTheStatusFitsOneScreen(t *testing.T) {
 				{Code: problem.Other, Text: "table public.k has no key", Warning: true},
 			}),
 		}}, []string{
-			"shop         streaming for 3.0 h",
+			"shop         NOT OK: streaming for 3.0 h",
+			"problem      Kafka has not accepted a batch for 7s",
+			"warning      table public.k has no key",
 			"lag          5 MiB, 7.2 s; caught up: never at these rates",
 			"rates        1.5 MiB/s of WAL written, 1 MiB/s delivered, 1234 records/s",
 			"position     0/1A2B3C8 in Kafka, 0/1A2B300 confirmed to PostgreSQL",
@@ -57,34 +59,32 @@ func TestTheStatusFitsOneScreen(t *testing.T) {
 			"             public.b: reading, 600 of about 1900 rows",
 			"             public.c: waiting, 0 of about 0 rows",
 			"waiting for  xid 771 of psql",
-			"problem      Kafka has not accepted a batch for 7s",
-			"warning      table public.k has no key",
 		}},
 		{"without a connection", statusOutput{Status: relay.Status{Name: "shop", Phase: phase.Retrying, Since: now.Add(-8 * time.Second), LagSeconds: 9, CatchUp: relay.Seconds(math.Inf(1))}}, []string{
-			"shop       retrying for 8.0 s",
+			"shop       NOT OK: retrying for 8.0 s",
 			"lag        unknown: nothing is being delivered; committed changes have waited for at most 9.0 s",
 			"delivered  0 records, 0 transactions since the start",
 		}},
 		{"behind another instance", statusOutput{Status: relay.Status{Name: "shop", Phase: phase.Standby}}, []string{
-			"shop       standby",
+			"shop       ok: standby",
 			"lag        reported by the streaming instance",
 			"delivered  0 records, 0 transactions since the start",
 		}},
 		{"dead letters", statusOutput{Status: relay.Status{Phase: phase.Standby, Records: 5, DeadLetters: 2}}, []string{
-			"walrelay      standby",
+			"walrelay      needs attention: standby",
 			"lag           reported by the streaming instance",
 			"delivered     5 records, 0 transactions since the start",
 			"dead letters  2 since the start; see https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaydeadletters",
 		}},
 		{"stopped", statusOutput{Status: relay.Status{Name: "shop", Phase: phase.Stopped, Slot: "walrelay_shop", Position: "0/10", Confirmed: "0/10", LagBytes: 2048, RetainedWAL: 4096}}, []string{
-			"shop      stopped",
+			"shop      NOT OK: stopped",
 			"lag       2 KiB",
 			"position  0/10 in Kafka, 0/10 confirmed to PostgreSQL",
 			"slot      walrelay_shop retains 4 KiB of WAL",
 		}},
 		{"polling", statusOutput{Mode: "polling", Status: relay.Status{Phase: "polling", Since: now.Add(-50 * time.Hour), LagSeconds: 3, Records: 5},
 			Outbox: []polling.TableStatus{{Table: "public.outbox", Pending: 4, OldestSeconds: 3}}}, []string{
-			"walrelay   polling for 2.1 days",
+			"walrelay   ok: polling for 2.1 days",
 			"lag        3.0 s (oldest pending row)",
 			"published  5 records since the start",
 			"outbox     public.outbox: 4 rows pending, the oldest for 3.0 s",
@@ -165,7 +165,6 @@ func TestTheStatusDoesNotGrowWithTheTables(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{
-		"audit      0 of 500 tables compared and equal, 1 different, 499 not compared yet",
 		"set aside  public.t0: it has no key",
 		"           impact: its changes do not arrive",
 		"           fix: add one",
@@ -174,9 +173,12 @@ func TestTheStatusDoesNotGrowWithTheTables(t *testing.T) {
 		"audit      public.t0: differs: missing 1",
 		"           impact: consumers have wrong rows",
 		"           see: " + problem.RunbookURL + "walrelayauditdifferences",
+		"lag        unknown: nothing is being delivered; committed changes have waited for at most 0.0 s",
+		"delivered  0 records, 0 transactions since the start",
+		"audit      0 of 500 tables compared and equal, 1 different, 499 not compared yet",
 		"",
 	}
-	if diff := cmp.Diff(want, strings.Split(out.String(), "\n")[3:]); diff != "" {
+	if diff := cmp.Diff(want, strings.Split(out.String(), "\n")[1:]); diff != "" {
 		t.Error(diff)
 	}
 }

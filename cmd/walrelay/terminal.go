@@ -24,9 +24,6 @@ func (w textWriter) Write(p []byte) (int, error) {
 
 // unescaped returns the writer behind a textWriter. It is for colours and progress bars. The caller must escape names.
 func unescaped(w io.Writer) io.Writer {
-	if advice, ok := w.(adviceWriter); ok {
-		w = advice.to
-	}
 	if text, ok := w.(textWriter); ok {
 		return text.to
 	}

@@ -131,7 +131,7 @@ func (a *app) verify(ctx context.Context, c config.Config, f verifyFlags, memory
 	}
 	if f.output.value == "json" {
 		err = printJSON(a.stdout, report)
-	} else if err = report.Write(a.advice(a.stdout), f.quiet); err != nil {
+	} else if err = report.At(a.local).Write(a.stdout, f.quiet); err != nil {
 		err = fmt.Errorf("print the report: %w", err)
 	}
 	switch {

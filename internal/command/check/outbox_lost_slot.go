@@ -18,14 +18,6 @@ type lostSlotRisk struct {
 	effect, remedy string
 }
 
-// losesEvents reports whether a recovery would succeed, and yet leave events unsent. The other risks cost the order of
-// events, or have a remedy that still works after the slot is lost.
-func (r lostSlotRisk) losesEvents() bool {
-	return slices.Contains([]problem.ID{
-		"lost-slot-rows-deleted", "lost-slot-no-key", "lost-slot-no-time", "lost-slot-message-outbox",
-	}, r.id)
-}
-
 // checkLostSlot says what a lost slot would mean for an outbox table.
 func (c *outboxes) checkLostSlot(ctx context.Context, rel *replication.Relation, t *outbox.Table) error {
 	if c.o.Polling {
@@ -169,17 +161,13 @@ func (c *outboxes) addOutboxRisk(table string, risk lostSlotRisk) {
 	f.subject, f.kind = table, string(risk.id)
 }
 
-// addLostSlotRisk warns if events could be lost, or if the file relies on a recovery without a person, which each risk
-// rules out.
-func (s *section) addLostSlotRisk(o Options, subject string, risk lostSlotRisk) (f *Finding) {
-	switch {
-	case o.RecoversSlot:
-		f = s.add(risk.id, Warning, "source.on-lost-slot may not recover, because %s %s", subject, risk.effect)
-	case risk.losesEvents():
-		f = s.add(risk.id, Warning, "after a lost slot, %s %s", subject, risk.effect)
-	default:
-		return s.add(risk.id, OK, "after a lost slot, %s %s; to prevent that, %s", subject, risk.effect, risk.remedy)
+// addLostSlotRisk warns about a risk. Each one rules out a recovery without a person.
+func (s *section) addLostSlotRisk(o Options, subject string, risk lostSlotRisk) *Finding {
+	lead := "after a lost slot,"
+	if o.RecoversSlot {
+		lead = "source.on-lost-slot may not recover, because"
 	}
+	f := s.add(risk.id, Warning, "%s %s %s", lead, subject, risk.effect)
 	f.SetRemedy(risk.remedy)
 	return f
 }

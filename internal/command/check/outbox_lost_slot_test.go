@@ -35,12 +35,12 @@ func TestEachRiskOfALostSlotHasItsRemedy(t *testing.T) {
 	}
 }
 
-func TestARiskOfALostSlotIsAWarningOnlyWithTheKey(t *testing.T) {
-	for recovers, status := range map[bool]string{false: OK, true: Warning} {
+func TestARiskOfALostSlotIsNoPassedCheck(t *testing.T) {
+	for _, recovers := range []bool{false, true} {
 		var o Options
 		o.Messages, o.RecoversSlot = true, recovers
-		if report := checkMessages(o); len(report) != 1 || report.Count(status) != 1 {
-			t.Errorf("with the key: %t: %+v, want one finding that is %s", recovers, report, status)
+		if report := checkMessages(o); len(report) != 1 || report.Count(Warning) != 1 {
+			t.Errorf("with the key: %t: %+v, want one warning", recovers, report)
 		}
 	}
 }
@@ -57,7 +57,7 @@ func TestARiskOfLosingEventsIsAlwaysAWarning(t *testing.T) {
 		got[f.ID] = f.Status
 	}
 	want := map[problem.ID]string{
-		"lost-slot-rows-deleted": Warning, "lost-slot-no-key": Warning, "lost-slot-no-time": Warning, "lost-slot-no-order": OK,
+		"lost-slot-rows-deleted": Warning, "lost-slot-no-key": Warning, "lost-slot-no-time": Warning, "lost-slot-no-order": Warning,
 	}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

@@ -70,6 +70,7 @@ type Finding struct {
 	oneLine string
 	// scripted is set for a warning whose Fix needs no decision, so that the script runs it.
 	scripted bool
+	local    advise.Local // see Report.At
 }
 
 // SetRemedy sets Remedy to steps, in which problem.Run marks the commands.
@@ -104,6 +105,15 @@ func (r Report) Count(status string) (n int) {
 // Fixable reports whether the scripts fix any problem.
 func (r Report) Fixable() bool {
 	return slices.ContainsFunc(r, func(f Finding) bool { return f.Status == Problem && f.Fix != "" })
+}
+
+// At returns a copy of r that is formatted with complete commands.
+func (r Report) At(local advise.Local) Report {
+	r = slices.Clone(r)
+	for i := range r {
+		r[i].local = local
+	}
+	return r
 }
 
 // indent is as wide as the status and the area.
@@ -146,7 +156,7 @@ func (f Finding) explain() problem.Message {
 		f.steps = []string{f.Remedy}
 	}
 	m.Steps = problem.Steps(f.steps...)
-	return m.WithHint(f.hint)
+	return f.local.Message(m.WithHint(f.hint))
 }
 
 // prefixLines prefixes every line, so that a line break in a table's name cannot end a comment.

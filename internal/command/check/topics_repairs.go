@@ -74,12 +74,12 @@ func (t topic) retention() string {
 	return strings.Join(limits, " or ")
 }
 
-// reportRetention says what retention means for the topics of tables. It is Kafka's default, and often intended.
+// reportRetention says what retention means for the topics of tables.
 func (k *cluster) reportRetention(byLimit map[string][]string) {
 	for _, limit := range slices.Sorted(maps.Keys(byLimit)) {
-		k.add("retention-removes-rows", OK,
+		k.add("retention-removes-rows", Warning,
 			"retention removes records %s; a new consumer then lacks the rows that have not changed since, and a "+
-				"repair cannot delete their keys; topics.compact-after with source.toast: lookup avoids both: %s",
-			limit, list(byLimit[limit]))
+				"repair cannot delete their keys: %s", limit, list(byLimit[limit])).
+			Remedy = "compact these topics, as topics.compact-after with source.toast: lookup does for new ones"
 	}
 }

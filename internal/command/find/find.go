@@ -28,8 +28,8 @@ type Options struct {
 	Polling bool
 	// EventTopics is as tail.Selection.Events.
 	EventTopics map[string]string
-	// Advise completes the commands in a text, for example with the name of the file.
-	Advise func(string) string
+	Redact      func(string) string // masks the secrets in a text
+	Local       advise.Local
 
 	Table string   // or the prefix of an outbox of logical messages
 	Key   []string // one value, or column=value for each column
@@ -85,8 +85,8 @@ func Run(ctx context.Context, o Options) (*Answer, error) {
 	case err != nil:
 		return nil, err
 	}
-	a, remedy := &f.answer, o.Advise(out.remedy)
-	a.Result, a.Reason = out.result, o.Advise(out.reason)
+	a, remedy := &f.answer, o.Local.Complete(o.Redact(out.remedy))
+	a.Result, a.Reason = out.result, o.Redact(out.reason)
 	a.Remedy, a.steps = problem.Sentence(remedy), problem.Steps(remedy)
 	return a, nil
 }
