@@ -356,9 +356,10 @@ func compareDigests(c *comparison, w *worker, key []byte, changes []change, rows
 		c.deferKey(w, key)
 		return
 	}
+	_, split := leftBehind(changes)
 	changes = c.folded(changes)
 	alive := isAlive(changes)
-	switch _, _, split := leftBehind(changes); {
+	switch {
 	case split:
 		c.deferKey(w, key)
 	case len(rows) == 0 && !c.isExtra(w, changes):

@@ -27,10 +27,13 @@ func (o order) follows(p order) bool {
 
 // folded returns the changes that make up the state of a key, in the order in which a consumer applies them. A record
 // that follows a later change gets the position of that change. changes must be sorted by position, and is not modified.
-func (c *comparison) folded(changes []change) []change {
+func (c *comparison) folded(changes []change) []change { return c.afterTruncate(asConsumed(changes)) }
+
+// asConsumed returns the changes of a key in the order of folded.
+func asConsumed(changes []change) []change {
 	byOffset := func(a, b change) int { return cmp.Compare(a.order.offset, b.order.offset) }
 	if slices.IsSortedFunc(changes, byOffset) {
-		return c.afterTruncate(changes)
+		return changes
 	}
 	changes = slices.Clone(changes)
 	slices.SortFunc(changes, func(a, b change) int {
@@ -46,22 +49,25 @@ func (c *comparison) folded(changes []change) []change {
 		}
 	}
 	slices.SortFunc(changes, func(a, b change) int { return a.order.compare(b.order) })
-	return c.afterTruncate(changes)
+	return changes
 }
 
 // afterTruncate returns the changes of a key that no later truncate or sweep removed. Both apply to one partition. The
 // key that a sweep deletes may be an old spelling, whose row lives on in another partition.
-func (c *comparison) afterTruncate(changes []change) []change {
+func (c *comparison) afterTruncate(changes []change) []change { return remaining(changes, c.truncated) }
+
+// remaining is afterTruncate with the last truncate of each partition.
+func remaining(changes []change, truncated map[int32]order) []change {
 	sweeps := func(x change) bool { return x.flags&flagRepair != 0 && x.kind != kindSet }
 	swept := slices.ContainsFunc(changes, sweeps)
-	if len(c.truncated) == 0 && !swept {
+	if len(truncated) == 0 && !swept {
 		return changes
 	}
 	kept := changes[:0:0]
 	for _, x := range changes {
 		if sweeps(x) {
 			kept = slices.DeleteFunc(kept, func(old change) bool { return old.order.partition == x.order.partition })
-		} else if t, ok := c.truncated[x.order.partition]; !ok || x.order.follows(t) {
+		} else if t, ok := truncated[x.order.partition]; !ok || x.order.follows(t) {
 			kept = append(kept, x)
 		}
 	}

@@ -28,8 +28,8 @@ func compareColumns(c *comparison, w *worker, key []byte, changes []change, rows
 	if rewound(changes) {
 		w.report.rewound++
 	}
-	changes = c.folded(changes)
 	c.reportSplit(w, key, changes)
+	changes = c.folded(changes)
 	// If the visibility of the last records is uncertain, the row may match the state before any of them.
 	for n := len(changes); n > 0 && changes[n-1].flags&flagUncertain != 0; n-- {
 		if c.equal(w, changes[:n-1], rows) {
