@@ -103,6 +103,8 @@ type Options struct {
 	// OnFailedEvent, if not nil, decides instead of the settings for dead letters. If it returns nil, the event becomes
 	// a dead letter. Otherwise the router returns its error.
 	OnFailedEvent func(extras.FailedEvent) error
+	// HoldEvent, if not nil, is called for each event. If its result is not nil, the event fails.
+	HoldEvent func(*outbox.Options, *outbox.Event, *Topic) *extras.Hold
 
 	// Notices are only sent through NewNotices. No change may be routed to their topics.
 	Notices NoticeOptions

@@ -197,6 +197,9 @@ func (r *Router) appendOutbox(
 		}
 		return &MissingTopicError{Topic: ev.Topic}
 	}
+	if err := r.checkHold(p, topic); err != nil {
+		return err
+	}
 	rec := Record{topic: topic}
 	converted, err := r.putEvent(p, b, &rec)
 	if err != nil {

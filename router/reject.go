@@ -8,13 +8,14 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // rejection records why an event topic cannot be used.
 type rejection struct {
 	why   string
 	until time.Time // when to check again; zero for never
-	// cause and remedy are the parts of why, if the topic only has to be created. remedy ends with the command create.
+	// cause and remedy are the parts of why, if one command removes the cause. remedy ends with that command, create.
 	cause, remedy, create string
 }
 
@@ -76,4 +77,17 @@ func (r *Router) RejectTopic(c *replication.Change, topic string, err error) boo
 func (r *Router) rejection(topic string) (_ rejection, ok bool) {
 	entry, ok := r.rejected[topic]
 	return entry, ok && (entry.until.IsZero() || time.Now().Before(entry.until))
+}
+
+// checkHold returns the fault of r.event if Options.HoldEvent holds it back.
+func (r *Router) checkHold(p *outbox.Plan, topic *Topic) error {
+	if r.o.HoldEvent == nil {
+		return nil
+	}
+	hold := r.o.HoldEvent(p.Entry(), &r.event, topic)
+	if hold == nil {
+		return nil
+	}
+	rejected := rejection{why: problem.Sentence(hold.Why, hold.Remedy), cause: hold.Why, remedy: hold.Remedy, create: hold.Command}
+	return &RouteError{Reason: ReasonRoute, Detail: rejected.why, rejected: &rejected}
 }

@@ -48,6 +48,9 @@ func (s TopicSpec) ForEvents(entry *outbox.Options) TopicSpec {
 	return s
 }
 
+// Compacted is the id of the risk that CompactionRisk explains.
+const Compacted problem.ID = "complete-topic-compacted"
+
 // CompactionRisk explains what is wrong with a compacted topic of events, messages or dead letters.
 const CompactionRisk = "Kafka keeps only the last record of each key and deletes the earlier ones, read or not"
 
@@ -56,6 +59,8 @@ const CompactionRisk = "Kafka keeps only the last record of each key and deletes
 type EventTopics struct {
 	// OnUse, if not nil, is called with each topic that Ensure finds for an event.
 	OnUse func(name, id string)
+	// EventsWait means that no event goes to a compacted topic unasked, so Ensure need not warn.
+	EventsWait bool
 
 	catalog *Topics
 	spec    TopicSpec
@@ -148,7 +153,7 @@ func (e *EventTopics) Ensure(ctx context.Context, name string, entry *outbox.Opt
 	if counts {
 		e.add(name)
 	}
-	if !Compacts(spec.Config) {
+	if !e.EventsWait && !Compacts(spec.Config) {
 		e.WarnIfCompacted(name)
 	}
 	return nil
@@ -215,7 +220,7 @@ func (e *EventTopics) Warnings() []problem.Problem {
 	if len(e.compacted) > 0 {
 		text := fmt.Sprintf("topics of events, messages or dead letters are compacted (%s): %s; "+
 			"set cleanup.policy=delete on them and restart", listTopics(e.compacted), CompactionRisk)
-		warnings = append(warnings, problem.ID("complete-topic-compacted").Warnings(text)...)
+		warnings = append(warnings, Compacted.Warnings(text)...)
 	}
 	return append(warnings, problem.ID("event-topics-near-limit").Warnings(e.countWarning())...)
 }

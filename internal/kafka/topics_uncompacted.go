@@ -59,13 +59,18 @@ func (c *Topics) uncompactedRefusal(name string, policy Policy, wanted map[strin
 	for _, key := range CompactionSettings() {
 		settings = append(settings, Assignment(key, wanted[key]))
 	}
-	command := fmt.Sprintf("kafka-configs.sh --bootstrap-server %s --alter --entity-type topics --entity-name %s "+
-		"--add-config %s", quoting.Shell(cmp.Or(strings.Join(c.seeds, ","), "HOST:PORT")), quoting.Shell(name),
-		quoting.Shell(strings.Join(settings, ",")))
+	command := c.AlterCommand(name, settings...)
 	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("the empty topic %s has cleanup.policy=%s", name, policy), Err: ErrUncompacted,
 		Risk: "retention would remove the table's rows, and a new consumer would lack them",
 	}, "run: "+problem.Run(command), "or write cleanup.policy: "+string(policy)+" under topics.config or topics.overrides")
+}
+
+// AlterCommand returns the command that changes settings of a topic. Each is an Assignment.
+func (c *Topics) AlterCommand(name string, settings ...string) string {
+	return fmt.Sprintf("kafka-configs.sh --bootstrap-server %s --alter --entity-type topics --entity-name %s "+
+		"--add-config %s", quoting.Shell(cmp.Or(strings.Join(c.seeds, ","), "HOST:PORT")), quoting.Shell(name),
+		quoting.Shell(strings.Join(settings, ",")))
 }
 
 // Assignment returns one entry of the flag --add-config.

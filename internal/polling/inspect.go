@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/pgsession"
@@ -34,6 +35,7 @@ type schema struct {
 // loadSchema looks up the configured tables.
 func (p *Poller) loadSchema(
 	ctx context.Context, conn *replication.Conn, catalog *kafka.Topics, database string, mappings *mapping.Book,
+	sender *ownership.Sender,
 ) (f schema, err error) {
 	var oids []uint32
 	if f.outboxes, oids, err = p.findTables(ctx, conn); err != nil {
@@ -45,6 +47,9 @@ func (p *Poller) loadSchema(
 	}
 	in := routing.Input{Options: p.o.Router, Topics: catalog, Lookup: lookup.New(ctx, conn), Mappings: mappings}
 	in.Options.Database = database
+	if sender != nil { // otherwise nothing is sent
+		in.Options.HoldEvent = p.o.HoldEvent(catalog, sender.Hold)
+	}
 	if f.router, err = routing.NewStatic(in, slices.Collect(maps.Values(relations))...); err != nil {
 		return schema{}, err
 	}
@@ -67,7 +72,7 @@ func (f *schema) describe(
 
 // pendingTables is an outbox.TableLister.
 func (p *Poller) pendingTables(ctx context.Context, conn *replication.Conn) ([]outbox.Table, error) {
-	f, err := p.loadSchema(ctx, conn, kafka.NewTopics(nil), "", p.mappings.Load().Copy())
+	f, err := p.loadSchema(ctx, conn, kafka.NewTopics(nil), "", p.mappings.Load().Copy(), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +113,7 @@ func (s *session) inspect(ctx context.Context) error {
 		s.warnings = append(s.warnings, problem.ID("polling-beside-slot").Warnings(text)...)
 	}
 	f, err := pgsession.Get(ctx, s.conn, func() (schema, error) {
-		return s.p.loadSchema(ctx, s.conn, s.catalog, db.Name, s.mappings)
+		return s.p.loadSchema(ctx, s.conn, s.catalog, db.Name, s.mappings, s.sender)
 	})
 	if err != nil {
 		return err

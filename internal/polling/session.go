@@ -129,6 +129,7 @@ func (s *session) open(ctx context.Context) (err error) {
 		return connector.OnKafka(err)
 	}
 	s.events = kafka.NewEventTopics(s.catalog, o.Topics, o.Router, earlier, s.log)
+	s.events.EventsWait = o.EventsWait
 	s.p.events.Store(s.events)
 	if topic := o.Router.DeadLetterTopic; topic != "" {
 		if err := s.catalog.Ensure(ctx, []string{topic}, o.Topics); err != nil {

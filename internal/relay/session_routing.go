@@ -141,7 +141,7 @@ func (s *session) createRouter(ctx context.Context) error {
 	o.Toast.OnValue = func(table, outcome string) { s.kafkaMetrics.Toast.WithLabelValues(table, outcome).Inc() }
 	o.OnSequenceFault = s.reportSequenceFault
 	o.OnOversize, o.OthersWrite = s.topics().recheckLimit(ctx), s.othersWrite()
-	o.OnFailedEvent = s.decideFailedEvent(ctx)
+	o.OnFailedEvent, o.HoldEvent = s.decideFailedEvent(ctx), s.o.HoldEvent(s.catalog, s.sender.Hold)
 	stream := &routing.Stream{Source: s.stream, Slot: s.o.Slot, Logger: s.log}
 	for _, a := range s.tables.SetAside.List() {
 		stream.SetAside = append(stream.SetAside, a.Table)

@@ -90,7 +90,9 @@ func (s *session) eventTopics() *kafka.EventTopics {
 			delete(earlier, cmp.Or(m.Topic.Name, s.o.Router.TableTopic(schema, name)))
 		}
 	}
-	return kafka.NewEventTopics(s.catalog, s.o.Topics, s.o.Router, slices.Collect(maps.Keys(earlier)), s.log)
+	topics := kafka.NewEventTopics(s.catalog, s.o.Topics, s.o.Router, slices.Collect(maps.Keys(earlier)), s.log)
+	topics.EventsWait = s.o.EventsWait
+	return topics
 }
 
 // tableTopics returns a function that identifies a table's topic.

@@ -15,6 +15,7 @@ import (
 // Plan records which column each part of an event comes from, so that a row needs no lookup by name. It caches
 // topic names and is not safe for concurrent use.
 type Plan struct {
+	entry  *Options
 	source Source
 	fields fieldColumns
 	// schema and table are the configured name, which a renamed table keeps.
@@ -83,6 +84,7 @@ type Env struct {
 // must be rebuilt. An error lists what is missing, the table's columns, and a configuration that would work.
 func Compile(s Source, o *Options, env Env) (*Plan, error) {
 	p := &Plan{
+		entry:       o,
 		source:      s,
 		schema:      o.Schema,
 		table:       o.Table,
@@ -105,6 +107,9 @@ func Compile(s Source, o *Options, env Env) (*Plan, error) {
 	p.doubted = p.misfit != "" || len(p.source.namesakes) > 0
 	return p, nil
 }
+
+// Entry returns the options that p was compiled from.
+func (p *Plan) Entry() *Options { return p.entry }
 
 func (p *Plan) compile(o *Options) error {
 	var problems []error

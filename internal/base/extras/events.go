@@ -17,3 +17,11 @@ type FailedEvent struct {
 	// Why and Remedy are Detail in parts, if Command removes the cause. Remedy has it, marked by problem.Run.
 	Why, Remedy, Command string
 }
+
+// Hold is why an event must not be sent for now, although its topic would accept it.
+type Hold struct {
+	Why    string
+	Remedy string // ends with Command, marked by problem.Run
+	// Command removes the cause. It may be empty.
+	Command string
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 const (
@@ -21,12 +22,17 @@ type route struct {
 	Cluster string `json:"kafka"`
 }
 
+// outboxOf returns route.Outbox for an entry.
+func outboxOf(entry *outbox.Options) string {
+	if entry.Table == "" {
+		return messagesWith + entry.Prefix
+	}
+	return entry.Schema + "." + entry.Table
+}
+
 func routesOf(o router.Options, cluster string) (routes []route) {
 	for _, entry := range o.Outbox {
-		r := route{Outbox: entry.Schema + "." + entry.Table, Topics: entry.TopicGlob(o.Prefix, "*", "*"), Cluster: cluster}
-		if entry.Table == "" {
-			r.Outbox = messagesWith + entry.Prefix
-		}
+		r := route{Outbox: outboxOf(&entry), Topics: entry.TopicGlob(o.Prefix, "*", "*"), Cluster: cluster}
 		if len(entry.Where) > 0 {
 			r.Where = hash(entry.Where) // every role can read a route
 		}

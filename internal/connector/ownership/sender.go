@@ -6,24 +6,30 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // rivalInterval is how often a running connector looks for rivals.
 const rivalInterval = 15 * time.Second
 
-// Sender is a connector as the sender of its outboxes. It belongs to one goroutine at a time.
+// otherSender is the id of the risk that a rival is.
+const otherSender problem.ID = "outbox-has-other-sender"
+
+// Sender is a connector as the sender of its outboxes. Except for Hold, it belongs to one goroutine at a time.
 type Sender struct {
 	spec   connector.Spec
 	polls  bool
@@ -35,6 +41,8 @@ type Sender struct {
 
 	problems []problem.Problem
 	lookedAt time.Time
+	// running has the rivals that were last seen to run, or is nil if there were none.
+	running atomic.Pointer[[]rival]
 }
 
 // NewSender reads what Kafka shows about the other senders. It asks nothing for a connector without outboxes.
@@ -119,15 +127,39 @@ func (s *Sender) Problems(ctx context.Context, conn *replication.Conn) ([]proble
 	}
 	s.problems, s.lookedAt = nil, time.Now()
 	for _, r := range rivals {
-		s.problems = append(s.problems, problem.Problem{
-			ID:   "outbox-has-other-sender",
-			Code: problem.SecondSender, Warning: r.evidence != certain, Text: r.refusal().What,
+		p := problem.Problem{
+			ID: otherSender, Code: problem.SecondSender, Warning: r.evidence != certain, Text: r.refusal().What,
 			Advice: problem.Advice{Remedy: r.refusal().Remedy}, Message: advise.Message(r.refusal()),
-		})
+		}
+		if s.spec.Accept.Names(otherSender, r.Outbox) {
+			p.Warning, p.Tables = true, []string{r.Outbox}
+		}
+		s.problems = append(s.problems, p)
 	}
 	return s.problems, nil
 }
 
+// Hold returns why the events of an entry must wait, or nil. They do while another connector runs that sends them too,
+// as Begin or Problems has last found. Any goroutine may call it.
+func (s *Sender) Hold(entry *outbox.Options) *extras.Hold {
+	running := s.running.Load()
+	if running == nil {
+		return nil
+	}
+	own, _ := routeOf(s.routes, outboxOf(entry))
+	for _, r := range *running {
+		if r.route == own && !s.spec.Accept.Names(otherSender, r.Outbox) {
+			return &extras.Hold{
+				Why: r.refusal().What + ", so " + r.refusal().Risk,
+				Remedy: "stop one of the two, and remove the outbox entry from its file; to send each event twice, list " +
+					string(otherSender) + " under accept in both files, and reload",
+			}
+		}
+	}
+	return nil
+}
+
+// rivals also updates what Hold knows.
 func (s *Sender) rivals(ctx context.Context, conn *replication.Conn) (list []rival, err error) {
 	if len(s.routes) == 0 {
 		return nil, nil
@@ -143,6 +175,7 @@ func (s *Sender) rivals(ctx context.Context, conn *replication.Conn) (list []riv
 			all[name] = n
 		}
 	}
+	var running []rival
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if name == s.spec.Router.Name || all[name].slot == s.spec.Slot { // a renamed connector keeps its slot
 			continue
@@ -155,15 +188,29 @@ func (s *Sender) rivals(ctx context.Context, conn *replication.Conn) (list []riv
 			if e != none {
 				list = append(list, rival{own, name, e, all[name].publications})
 			}
+			streams := e == certain && claims.Slots[all[name].slot].Active // its route may differ, so its lock too
+			if streams || s.isAnnounced(own, all[name]) {
+				running = append(running, list[len(list)-1])
+			}
 		}
+	}
+	if running == nil {
+		s.running.Store(nil)
+	} else {
+		s.running.Store(&running)
 	}
 	return list, nil
 }
 
+// isAnnounced reports whether a session of n has the lock of a route. Two connectors that poll share the rows, as two
+// instances do.
+func (s *Sender) isAnnounced(own route, n Neighbour) bool {
+	return slices.Contains(n.locks, own.lock(false)) || slices.Contains(n.locks, own.lock(!s.polls))
+}
+
 // judge decides whether n doubles the events of a route. cp is n's checkpoint, or zero.
 func (s *Sender) judge(own route, n Neighbour, cp checkpoint.Checkpoint) evidence {
-	// Two connectors that poll share the rows, as two instances do.
-	if slices.Contains(n.locks, own.lock(false)) || slices.Contains(n.locks, own.lock(!s.polls)) {
+	if s.isAnnounced(own, n) {
 		return certain
 	}
 	found := none

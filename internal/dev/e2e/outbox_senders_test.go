@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -150,6 +151,25 @@ func TestAPairOfSendersContinuesWithAProblem(t *testing.T) {
 	waitProblem(true)
 	u.pg.Exec("ALTER PUBLICATION walrelay_two_insert DROP TABLE outbox")
 	waitProblem(false)
+}
+
+func TestEventsWaitWhileASecondSenderRuns(t *testing.T) {
+	t.Parallel()
+	u := startSenders(t)
+	u.setUp("one", onlyEvents, "")
+	u.run(0, "one")
+	u.setUp("two", onlyEvents, ", topic: other")
+	u.run(0, "two")
+	u.setUp("two", onlyEvents, "")
+	two := harness.Start(t, u.sh(0, "cat two.yaml"))
+	waitStreaming(two)
+	one := harness.Start(t, u.sh(0, "cat one.yaml"))
+	u.pg.Exec(`INSERT INTO outbox VALUES (2, 'order', '1', '[2]')`)
+	one.WaitLog(longTimeout, hasCode(problem.EventWaits))
+	u.sh(0, "curl -s --noproxy '*' "+one.Admin().Addr+"/readyz", "connector two also sends", "outbox-has-other-sender")
+	two.Term()
+	two.Wait(longTimeout)
+	one.WaitLog(longTimeout, harness.Message("this instance no longer waits for an event"))
 }
 
 func TestInitTakesNeitherTheNameNorTheOutboxOfAnotherConnector(t *testing.T) {

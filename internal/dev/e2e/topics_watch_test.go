@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 )
@@ -210,4 +211,27 @@ func TestADeletedCheckpointTopicStartsNoNewHistory(t *testing.T) {
 	c.expectRefusal(c.proc, "although this connector ran before")
 	c.waitSlotReleased()
 	c.startRefused("although this connector ran before")
+}
+
+func TestEventsWaitWhileTheirTopicIsCompacted(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"stream", "polling"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			c := newWatchedPoller(t, "wait")
+			if mode == "stream" {
+				c.config["source"] = yamlMap{"dsn": c.pg.DSN()}
+			}
+			admin, topic := kadm.NewClient(c.kafka.Client(t)), c.topic("paid")
+			_, err := admin.CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": new("compact")}, topic)
+			failOn(t, err)
+			c.insert("paid")
+			c.launch().WaitLog(longTimeout, hasCode(problem.EventWaits))
+			c.expectCommand(3, "--entity-name "+topic+" --add-config cleanup.policy=delete", "status", "--addr", c.proc.Admin().URL())
+			c.wantEvents("paid", "")
+			_, err = admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("delete")}}, topic)
+			failOn(t, err)
+			c.kafka.WaitCommitted(t, topic, 1)
+		})
+	}
 }

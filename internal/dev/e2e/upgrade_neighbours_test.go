@@ -67,8 +67,10 @@ func TestAPairOfSendersOfRelease080ContinuesAfterAnUpgrade(t *testing.T) {
 
 		neighbour.Term()
 		neighbour.Wait(longTimeout)
-		waitStreaming(r.start(harness.Binary(t), "two"))
+		neighbour = r.start(harness.Binary(t), "two")
+		waitStreaming(neighbour)
 		r.waitReadiness(upgraded, http.StatusServiceUnavailable, "connector two also sends")
+		neighbour.Term() // events wait while both run
 		r.order()
 		r.waitMarked()
 	})
