@@ -14,7 +14,6 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/replay"
-	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 type outboxReplayFlags struct {
@@ -85,7 +84,6 @@ func (a *app) replayOutbox(ctx context.Context, f outboxReplayFlags) error {
 	if o.Options, err = a.replayOptions(c, f.replayFlags); err != nil {
 		return err
 	}
-	o.TopicGlob = glob.Value(wiring.EventTopicGlobs(c), o.Table)
 	if o.EventsWait {
 		o.WaitingEvent = askWaitingEvent(c)
 	}
@@ -142,7 +140,7 @@ func (a *app) outboxReplayText(r replay.OutboxReport) string {
 			fmt.Fprintf(&b, "  not sent: %d rows %s, such as: %s\n    %s\n", u.Count, why, quoting.Terminal(u.First), remedy)
 		}
 	}
-	unsent(r.Similar, "may be in Kafka with other content, another id or in a former topic",
+	unsent(r.Similar, "may be in Kafka with other content, another id or in a former topic, or have been lost to compaction",
 		"if consumers lack such an event, send it without --in-place, or insert it with a new id")
 	unsent(r.DeadLetters, "have a dead letter",
 		"unless they were dismissed, send them with: "+strings.Replace(advise.Repair, "FILE", file, 1))

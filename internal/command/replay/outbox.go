@@ -27,8 +27,6 @@ type OutboxOptions struct {
 	Where string // an SQL condition; empty for all rows
 	// Topics, if not empty, limits a replay in place to the rows of these topics.
 	Topics []string
-	// TopicGlob is the glob of the outbox's topics, as in tail.Selection.Events.
-	TopicGlob string
 	// WaitingEvent is that of verify.Options.
 	WaitingEvent func(context.Context) *waiting.Status
 	// Confirm is called before a replay in place changes anything. An error cancels the replay.

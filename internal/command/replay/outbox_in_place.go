@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -13,7 +12,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
@@ -119,14 +117,17 @@ func (s *outboxSession) newSearch() (*absent.Search, error) {
 	alone := absent.HasOneOutbox(s.Live, s.o.Router)
 	o := absent.Options{
 		Reader: s.source.Reader, Decode: s.rows.Decode, OtherIDsUntil: state.EntriesSince,
-		SharesIDs: func(r *kgo.Record) bool { return alone && s.source.IsOwn(r) },
+		SharesIDs:      func(r *kgo.Record) bool { return alone && s.source.IsOwn(r) },
+		CompactedUntil: map[string]time.Time{},
 	}
-	used, t := gapstate.EventTopics(s.Live, s.o.Router), s.reader.table
-	switch {
-	case !state.Rerouted.IsZero():
-		o.OtherTopics = used
-	case strings.Contains(s.options.TopicGlob, "*"): // an update may have changed the column that chooses the topic
-		o.OtherTopics = tail.Matching(used, s.options.TopicGlob, t.Schema, t.Name)
+	used := gapstate.EventTopics(s.Live, s.o.Router)
+	for _, topic := range used {
+		o.CompactedUntil[topic] = state.CompactedUntil(topic, time.Now())
+	}
+	o.OtherTopics = used
+	if entry := s.router.OutboxEntry(s.rows.Relation); state.Rerouted.IsZero() {
+		o.OtherTopics = slices.Concat(absent.PossibleTopics(s.Live, s.o.Router, entry, entry.Schema, entry.Table),
+			absent.FormerTopics(s.Live, s.o.Router, state, entry))
 	}
 	return absent.NewSearch(o), nil
 }

@@ -157,7 +157,9 @@ func (s *Search) describe(ctx context.Context) error {
 		return err
 	}
 	s.hadOtherTopics = s.mayHaveOtherTopics()
-	s.possibleTopics = absence.PossibleTopics(s.o.Checkpoint, s.o.Router, f.Router.OutboxEntry(rel), rel.Schema, rel.Name)
+	entry := f.Router.OutboxEntry(rel)
+	s.possibleTopics = slices.Concat(absence.PossibleTopics(s.o.Checkpoint, s.o.Router, entry, rel.Schema, rel.Name),
+		absence.FormerTopics(s.o.Checkpoint, s.o.Router, s.o.State, entry))
 	if s.hasUpdates, err = evidence.WasUpdated(ctx, f.Conn, &s.Table, s.o.State); err != nil {
 		return err
 	}
