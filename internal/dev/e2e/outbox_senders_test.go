@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -165,8 +164,10 @@ func TestEventsWaitWhileASecondSenderRuns(t *testing.T) {
 	waitStreaming(two)
 	one := harness.Start(t, u.sh(0, "cat one.yaml"))
 	u.pg.Exec(`INSERT INTO outbox VALUES (2, 'order', '1', '[2]')`)
-	one.WaitLog(longTimeout, hasCode(problem.EventWaits))
-	u.sh(0, "curl -s --noproxy '*' "+one.Admin().Addr+"/readyz", "connector two also sends", "outbox-has-other-sender")
+	stop := one.WaitLog(longTimeout, harness.Message("this instance stops at an event"))
+	if cause := stop.Field("cause"); !strings.Contains(cause, "connector two also sends") {
+		t.Errorf("the event waits because: %s", cause)
+	}
 	two.Term()
 	two.Wait(longTimeout)
 	one.WaitLog(longTimeout, harness.Message("this instance no longer waits for an event"))

@@ -227,7 +227,7 @@ func TestEventsWaitWhileTheirTopicIsCompacted(t *testing.T) {
 			failOn(t, err)
 			c.insert("paid")
 			c.launch().WaitLog(longTimeout, hasCode(problem.EventWaits))
-			c.expectCommand(3, "--entity-name "+topic+" --add-config cleanup.policy=delete", "status", "--addr", c.proc.Admin().URL())
+			c.expectCommand(1, "--entity-name "+topic+" --add-config cleanup.policy=delete", "status", "--addr", c.proc.Admin().URL())
 			c.wantEvents("paid", "")
 			_, err = admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("delete")}}, topic)
 			failOn(t, err)
