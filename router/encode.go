@@ -79,7 +79,8 @@ func (r *Router) plan(c *replication.Change) (*tablePlan, error) {
 			return nil, fmt.Errorf("plan records of %s.%s: %w", rel.Schema, rel.Name, err)
 		}
 	}
-	if r.last != nil && r.last.rel == rel && r.last.composites == nil && r.last.doubted == nil {
+	if r.last != nil && r.last.rel == rel && r.last.composites == nil && r.last.doubted == nil &&
+		!r.last.hasOldDimensions(c) {
 		return r.last, nil
 	}
 	plans := r.plans
@@ -87,7 +88,7 @@ func (r *Router) plan(c *replication.Change) (*tablePlan, error) {
 		plans = r.readPlans
 	}
 	p := plans[rel.OID]
-	if p == nil || p.rel != rel || p.outdated(c) {
+	if p == nil || p.rel != rel || p.outdated(c) || p.hasOldDimensions(c) {
 		var err error
 		if p, err = r.newPlan(c); err != nil {
 			return nil, fmt.Errorf("plan records of %s.%s: %w", rel.Schema, rel.Name, err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -21,6 +22,7 @@ type tableEncoding struct {
 	marksNull                *format.Encoder // if not nil, rows tell JSON's null from NULL
 	truncateIsRow            bool            // see addTruncatedField
 	hasDimensions            bool            // its schema depends on Options.Dimensions
+	firstRead                time.Time       // of the row for which it has asked for them
 	preciseDecimals          []int           // the columns for hasSpecialDecimal
 }
 
