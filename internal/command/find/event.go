@@ -2,6 +2,7 @@ package find
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
@@ -44,6 +46,10 @@ type eventTarget struct {
 	unread   string       // why the table could not be searched
 	event    router.Event // of row; without a topic if that is no valid event
 	fault    *router.RouteError
+	rows     int // that have the id, as far as they were read
+
+	writers   map[string][]ownership.Writer // the other connectors, by topic; nil until needed
+	ambiguity string                        // why the records that were found may be of another event
 }
 
 func (f *finder) newEventTarget(outbox string) (*eventTarget, error) {
@@ -95,7 +101,10 @@ func (t *eventTarget) readRow(ctx context.Context, test string) (_ snapshot.MVCC
 		t.unread, err = refusal.What, nil
 	}
 	t.filtered = read.filtered && t.form.IDColumn() != "" // otherwise that may be the row of another event
-	for i := 0; err == nil && t.row == nil && i < len(read.rows); i++ {
+	if t.filtered {
+		t.rows++
+	}
+	for i := 0; err == nil && i < len(read.rows); i++ {
 		err = t.offer(&read.rows[i])
 	}
 	return read.snapshot, err
@@ -103,7 +112,7 @@ func (t *eventTarget) readRow(ctx context.Context, test string) (_ snapshot.MVCC
 
 // query selects the rows that may have the id.
 func (t *eventTarget) query(ctx context.Context) (q rowQuery, err error) {
-	q = rowQuery{rel: t.rel, filter: t.filter, limit: 1}
+	q = rowQuery{rel: t.rel, filter: t.filter, limit: 2} // a second row makes the id ambiguous
 	i := slices.IndexFunc(t.rel.Columns, func(c replication.Column) bool { return c.Name == t.form.IDColumn() })
 	if i < 0 { // the id is inside a column
 		q.limit = maxRows
@@ -131,10 +140,10 @@ func (t *eventTarget) offer(row *verify.Row) error {
 		return err
 	}
 	if t.form.IDColumn() != "" || string(event.ID) == t.id {
-		t.row, t.event, t.fault = row, event, fault
-	}
-	if t.row != nil && event.ID != nil {
-		t.id = string(event.ID)
+		// The next row overwrites the bytes of this event.
+		event.Topic, event.Key, event.Value = strings.Clone(event.Topic), bytes.Clone(event.Key), bytes.Clone(event.Value)
+		t.row, t.event, t.fault, t.rows = row, event, fault, t.rows+1
+		t.id = cmp.Or(string(event.ID), t.id)
 	}
 	return nil
 }
@@ -144,6 +153,8 @@ func (t *eventTarget) find(ctx context.Context) (outcome, error) {
 	a.Key = jsonString(t.id)
 	const askOther = "if another connector sends such rows, repeat this command with its file"
 	switch {
+	case t.rows > 1:
+		return ambiguous("several rows of " + t.outbox + " have it"), nil
 	case t.filtered:
 		return outcome{Excluded, "the row exists, but the publication's row filter leaves it out", askOther}, nil
 	case t.event.LeftOut:
@@ -183,10 +194,7 @@ func eventText(key, value []byte) string {
 // topics returns the topics that the outbox may have used. If there is a row, its topic is first, and the change names
 // its partition. The event is in one of the others if an update has changed the column that chooses the topic.
 func (t *eventTarget) topics(ctx context.Context) ([]string, *replication.Change, error) {
-	pattern, isPrefix := t.o.EventTopics[t.outbox]
-	if !isPrefix {
-		pattern = glob.Value(t.o.EventTopics, t.outbox)
-	}
+	pattern := t.topicGlob()
 	schema, table, _ := strings.Cut(t.outbox, ".")
 	if own := t.event.Topic; own != "" {
 		others := tail.Matching(gapstate.EventTopics(t.cp, t.o.Router), pattern, schema, table)
@@ -200,8 +208,7 @@ func (t *eventTarget) topics(ctx context.Context) ([]string, *replication.Change
 	if err != nil {
 		return nil, nil, err
 	}
-	fitsAll := strings.HasPrefix(pattern, "*") // also the topics of others
-	if !fitsAll || t.o.Polling {
+	if isFixed := !strings.Contains(pattern, "*"); isFixed || t.o.Polling { // a glob also fits the topics of others
 		topics = append(topics, listed.Names()...)
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool {
@@ -209,6 +216,14 @@ func (t *eventTarget) topics(ctx context.Context) ([]string, *replication.Change
 	})
 	slices.Sort(topics)
 	return tail.Matching(slices.Compact(topics), pattern, schema, table), nil, nil
+}
+
+// topicGlob returns the outbox's entry in Options.EventTopics.
+func (t *eventTarget) topicGlob() string {
+	if pattern, isPrefix := t.o.EventTopics[t.outbox]; isPrefix {
+		return pattern
+	}
+	return glob.Value(t.o.EventTopics, t.outbox)
 }
 
 // match implements target.
@@ -252,9 +267,17 @@ func (t *eventTarget) isSame(r *kgo.Record) bool {
 }
 
 // delivered implements target. Another outbox may have used the same id in the topic, so a row's content must match.
-func (t *eventTarget) delivered(_ context.Context, found []*kgo.Record) (bool, int, error) {
-	isEvent := func(r *kgo.Record) bool { return !t.isElsewhere(r.Topic) && t.isSame(r) }
-	return t.event.Topic == "" || slices.ContainsFunc(found, isEvent), len(found), nil
+func (t *eventTarget) delivered(ctx context.Context, found []*kgo.Record) (_ bool, _ int, err error) {
+	if t.event.Topic != "" {
+		isEvent := func(r *kgo.Record) bool { return !t.isElsewhere(r.Topic) && t.isSame(r) }
+		return slices.ContainsFunc(found, isEvent), len(found), nil
+	}
+	for _, r := range found {
+		if t.ambiguity, err = t.whyAmbiguous(ctx, r); err != nil || t.ambiguity == "" {
+			return err == nil, len(found), err
+		}
+	}
+	return false, len(found), nil
 }
 
 // isLetter implements target.

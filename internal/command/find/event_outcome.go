@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -23,6 +22,9 @@ func (t *eventTarget) judge(ctx context.Context, l *look) (outcome, error) {
 	}
 	if out := t.deadLetter(); out.result != "" {
 		return out, nil
+	}
+	if t.ambiguity != "" {
+		return cmp.Or(l.pending, ambiguous(t.ambiguity)), nil
 	}
 	seen := "the event was not found"
 	if len(t.answer.Records) > 0 {
@@ -53,11 +55,7 @@ func (t *eventTarget) arrival() outcome {
 	if t.row != nil || t.rel == nil {
 		return outcome{result: Delivered}
 	}
-	reason := cmp.Or(t.unread, "no row of it was found") + ", so only the id was compared"
-	if len(t.o.Router.Outbox) > 1 {
-		reason += "; another outbox may use the same id and topic"
-	}
-	return outcome{result: Delivered, reason: reason}
+	return outcome{result: Delivered, reason: cmp.Or(t.unread, "no row of it was found") + ", so only the id was compared"}
 }
 
 // deadLetter returns an outcome if the event is a dead letter that was never sent.
@@ -67,7 +65,7 @@ func (t *eventTarget) deadLetter() outcome {
 	}
 	letter, name := t.answer.DeadLetters[0], t.outbox
 	if t.rel == nil {
-		name = "message " + strconv.Quote(name)
+		name = undelivered.MessageOutbox(name)
 	}
 	reason := "the event became a dead letter (" + letter.Reason + ")"
 	switch letter.Receipt {

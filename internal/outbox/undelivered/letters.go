@@ -220,7 +220,7 @@ func (l Letters) outboxOf(value []byte) string {
 	table := textOf(fold.Member(value, `"table"`))
 	if table == "" {
 		if message := fold.Member(value, `"message"`); fold.Member(message, `"text"`) != nil {
-			return messageName + strconv.Quote(textOf(fold.Member(message, `"prefix"`)))
+			return MessageOutbox(textOf(fold.Member(message, `"prefix"`)))
 		}
 		return ""
 	}
@@ -236,6 +236,9 @@ func (l Letters) outboxOf(value []byte) string {
 
 // messageName precedes the quoted prefix in the name of an outbox of logical messages.
 const messageName = "message "
+
+// MessageOutbox returns the name of the outbox whose logical messages have a prefix.
+func MessageOutbox(prefix string) string { return messageName + strconv.Quote(prefix) }
 
 // textOf returns a JSON string's text, and "" for anything else.
 func textOf(value []byte) (text string) {
