@@ -31,10 +31,6 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 	why, mark := c.blindSpot(total, slices.DeleteFunc(slices.Clone(marks), stale.PartialRows.Is))
 	if why == "" {
 		c.explainGap(total)
-		if c.audit == nil && slices.ContainsFunc(marks, stale.IsLostCommits) { // those events have no row to differ from
-			total.Incomplete = "the topics have events of commits that the server has lost"
-			total.Remedy = "once consumers have undone them, run: " + stale.Lost.Dismissal(table)
-		}
 		return nil
 	}
 	return &checkpoint.Refusal{
@@ -59,8 +55,6 @@ func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) 
 		why = fmt.Sprintf("%d rows have no event, and nothing shows whether it is missing, has expired or was "+
 			"skipped; walrelay outbox replay --in-place sends the rows that you choose "+
 			"(see docs/reference/verify.md#events-of-a-gap)", total.unverified)
-	case c.table.Outbox && total.Rows == 0 && c.audit == nil: // an audit reads only the new rows
-		why = "the table keeps no rows to compare events with"
 	case gap == fold.Expired, gap == fold.UnprovenKeys:
 		why = string(gap)
 	}

@@ -22,7 +22,6 @@ func TestAComparisonWithABlindSpotRefutesNoWarning(t *testing.T) {
 		"all events":          {outbox: true, expired: true, total: TableReport{Rows: 5}, mark: "events 0/1"},
 		"excused events":      {outbox: true, total: TableReport{Rows: 5, unverified: 3}, mark: "events 0/1", want: "3 rows"},
 		"excused, no gap":     {outbox: true, total: TableReport{Rows: 5, unverified: 3}, mark: "partition p"},
-		"no rows":             {outbox: true, mark: "events 0/1", want: "the table keeps no rows"},
 	} {
 		var marks []checkpoint.StaleMark
 		if c.mark != "" {

@@ -71,15 +71,20 @@ func (v *run) addUndelivered(ctx context.Context, report *Report) error {
 		names = slices.DeleteFunc(slices.Sorted(maps.Keys(found)), settled)
 	}
 	for _, name := range names {
-		if !slices.ContainsFunc(report.Tables, func(t TableReport) bool { return t.Table == name }) {
-			report.Tables = append(report.Tables, TableReport{Table: name, Kind: KindOutbox, onlyLetters: true})
-		}
+		report.addOutbox(name)
 	}
 	for i := range report.Tables {
 		t := &report.Tables[i]
 		t.addUndelivered(found[t.Table].Open(), found[t.Table].Settled, ledger[t.Table])
 	}
 	return nil
+}
+
+// addOutbox gives an outbox an entry, unless it was compared.
+func (r *Report) addOutbox(name string) {
+	if !slices.ContainsFunc(r.Tables, func(t TableReport) bool { return t.Table == name }) {
+		r.Tables = append(r.Tables, TableReport{Table: name, Kind: KindOutbox, onlyLetters: true})
+	}
 }
 
 // findLetters reads the dead-letter topic only if the report can concern events.
@@ -134,6 +139,9 @@ func (t *TableReport) writeLetters(b *strings.Builder) {
 	fmt.Fprintf(b, "%s: %d undelivered events\n", quoting.Terminal(t.Table), t.Undelivered)
 	for _, note := range t.Notes {
 		fmt.Fprintf(b, "  note: %s\n", quoting.Terminal(note))
+	}
+	if t.Incomplete != "" {
+		fmt.Fprintf(b, "  INCOMPLETE, because %s; %s\n", t.Incomplete, quoting.Terminal(t.Remedy))
 	}
 }
 

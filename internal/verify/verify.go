@@ -128,6 +128,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		if err := v.addUndelivered(ctx, report); err != nil {
 			return nil, err
 		}
+		if err := v.addEventWarnings(ctx, report); err != nil {
+			return nil, err
+		}
 	}
 	report.sum()
 	report.Seconds = time.Since(began).Seconds()

@@ -283,7 +283,7 @@ func TestPurgedEventsAreReportedUntilTheyAreDismissed(t *testing.T) {
 	b.sh(0, "walrelay recover --yes"+bothFiles, "4 numbers")
 	running := harness.Start(t, b.read("shop-events.yaml"))
 	b.wantEvents("1 2 4")
-	b.sh(0, "walrelay verify -c shop-events.yaml --repair --table public.outbox")
+	b.sh(4, "walrelay verify -c shop-events.yaml --repair --table public.outbox", "INCOMPLETE", "recovery-loss")
 	running.Kill()
 	b.warns("shop-events.yaml", "recovery-loss")
 	b.sh(0, "walrelay dismiss -c shop-events.yaml recovery-loss --table public.outbox --yes")

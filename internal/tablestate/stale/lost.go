@@ -1,10 +1,6 @@
 package stale
 
-import (
-	"strings"
-
-	"github.com/walrelay/walrelay/checkpoint"
-)
+import "github.com/walrelay/walrelay/checkpoint"
 
 // lostCommits begins the subject of a Lost mark for events that never happened. It is stored.
 const lostCommits = "commits "
@@ -13,10 +9,4 @@ const lostCommits = "commits "
 // where the connector continues.
 func LostCommitsAt(lsn checkpoint.LSN) Mark {
 	return Mark{Kind: Lost, Subject: Subject(lostCommits + lsn.String()), Remedy: FixConsumers}
-}
-
-// IsLostCommits reports whether a stored mark is from LostCommitsAt.
-func IsLostCommits(stored checkpoint.StaleMark) bool {
-	m := Parse(stored)
-	return m.Kind == Lost && strings.HasPrefix(string(m.Subject), lostCommits)
 }
