@@ -120,7 +120,7 @@ func prepareRecovery(ctx context.Context, r *fileRun, f recoverFlags) (*recovery
 	}
 	plan, err := recovery.Prepare(ctx, options)
 	if err == nil && plan.Way != recovery.Nothing && !f.dryRun {
-		_, err = fmt.Fprint(r.stderr, plan.Report)
+		_, err = fmt.Fprint(r.stderr, r.local.Complete(plan.Report.String()))
 	}
 	return plan, err
 }

@@ -196,17 +196,6 @@ func readAll(tables map[uint32]checkpoint.TableProgress) map[uint32]checkpoint.T
 	return tables
 }
 
-// undoneReads returns the tables whose last re-read is undone by sending the changes from lsn again. Those may have
-// values from before a rewrite, or rows that a filter now excludes. An unfinished repair cannot go back either.
-func undoneReads(members map[string]checkpoint.Member, lsn checkpoint.LSN) (tables []string) {
-	for _, table := range slices.Sorted(maps.Keys(members)) {
-		if m := members[table]; memberstate.IsCaptured(m) && !m.Outbox && (m.ReadAt > lsn || m.Repair != nil) {
-			tables = append(tables, table)
-		}
-	}
-	return tables
-}
-
 // replace recreates the slot as a copy of the anchor slot and preserves its failover setting.
 func (s *session) replace(ctx context.Context, slot replication.Slot) error {
 	if err := s.awaitFree(ctx); err != nil {

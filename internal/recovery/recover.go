@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -247,7 +248,7 @@ func (p *Plan) Apply(ctx context.Context) error {
 		m = movement{to: s.facts.Slot.ConfirmedFlush, foreign: d.Foreign, newSlot: true}
 		p.Losses = append([]string{}, s.gap.losses()...)
 	} else if d.LostCommits {
-		m.undone = undoneReads(s.Live.Members, m.to)
+		m.undone = memberstate.UndoneReads(s.Live.Members, m.to)
 	}
 	state := &s.facts.State
 	if d.SkipsWAL() {

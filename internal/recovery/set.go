@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -194,7 +195,7 @@ func (s *session) move(
 	if to <= at.LSN {
 		m.resend = true
 		if to < at.LSN {
-			r.Direction, m.undone = "backwards", undoneReads(s.Live.Members, to)
+			r.Direction, m.undone = "backwards", memberstate.UndoneReads(s.Live.Members, to)
 		}
 	} else {
 		r.Direction, m.resend = "forwards", s.unmarked() && !m.replace && r.Changes >= 0

@@ -22,7 +22,7 @@ func TestCheckPromisesNoRecoveryOfAnOutboxThatItCannotRead(t *testing.T) {
 	applyRemedy := func() {
 		found := u.findings(0, "-c c.yaml")
 		u.requireIDs(found, risk, "-"+promise)
-		u.pg.Exec(regexp.MustCompile(`(GRANT|ALTER ROLE) .*`).FindString(found[risk].Message))
+		u.pg.Exec(regexp.MustCompile(`(GRANT|ALTER ROLE) .*`).FindString(found[risk].Remedy))
 		u.requireIDs(u.findings(0, "-c c.yaml"), "-"+risk, promise)
 	}
 	applyRemedy()
