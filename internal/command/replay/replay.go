@@ -354,7 +354,7 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	s.router = r.Router
 	s.inserts = &outbox.Inserts{
 		Skip: ro.SkipsMarked, Router: s.router, Conn: s.Conn, Lookup: s.Lookup, Members: s.Live.Members,
-		WALEnd: s.DB.WALEnd, Logger: s.o.Logger,
+		WALEnd: s.DB.WALEnd, Logger: s.o.Logger, Preview: s.stream.Previewer(),
 	}
 	s.router.OnTruncate = func(c *replication.Change, sent bool) {
 		if !sent {

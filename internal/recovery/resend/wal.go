@@ -172,6 +172,7 @@ func (w *walk) openRouter(ctx context.Context, stream *replication.Stream) error
 	w.inserts = &outbox.Inserts{
 		Skip: o.SkipsMarked, Router: w.router, Conn: wal.Conn, Lookup: wal.Lookup, Members: wal.Live.Members,
 		WALEnd: wal.DB.WALEnd, Logger: zerolog.Nop(), // the connector has reported them
+		Preview: stream.Previewer(),
 	}
 	return nil
 }
