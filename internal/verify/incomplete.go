@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/detect/content"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/tablestate"
@@ -33,13 +34,22 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 		c.explainGap(total)
 		return nil
 	}
-	return &checkpoint.Refusal{
+	refusal := &checkpoint.Refusal{
 		What: fmt.Sprintf("no difference was found in %s, but %s; and the connector warns: %s",
 			table, why, stale.Line(table, mark)),
 		Risk: "what the warning is about may be in the part that cannot be compared",
 		Remedy: "once consumers have what they need, and if the warning's own advice does not end it, run: " +
 			stale.Parse(mark).Kind.Dismissal(table),
 	}
+	if total.unverified == 0 {
+		return refusal
+	}
+	command, err := c.replayCommand(ctx)
+	if err != nil {
+		return err
+	}
+	return advise.With(refusal, "if consumers lack those events (see docs/reference/verify.md#events-of-a-gap), "+
+		"send them with: "+problem.Run(command), refusal.Remedy)
 }
 
 // blindSpot returns what the comparison could not see, and a warning of the connector that it therefore cannot refute.
@@ -53,8 +63,7 @@ func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) 
 		return "", mark
 	case total.unverified > 0:
 		why = fmt.Sprintf("%d rows have no event, and nothing shows whether it is missing, has expired or was "+
-			"skipped; walrelay outbox replay --in-place sends the rows that you choose "+
-			"(see docs/reference/verify.md#events-of-a-gap)", total.unverified)
+			"skipped", total.unverified)
 	case gap == fold.Expired, gap == fold.UnprovenKeys:
 		why = string(gap)
 	}

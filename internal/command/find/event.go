@@ -20,6 +20,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
@@ -46,7 +47,8 @@ type eventTarget struct {
 	unread   string       // why the table could not be searched
 	event    router.Event // of row; without a topic if that is no valid event
 	fault    *router.RouteError
-	rows     int // that have the id, as far as they were read
+	former   []string // the topics that the row could choose before a rename
+	rows     int      // that have the id, as far as they were read
 
 	writers   map[string][]ownership.Writer // the other connectors, by topic; nil until needed
 	ambiguity string                        // why the records that were found may be of another event
@@ -197,8 +199,15 @@ func (t *eventTarget) topics(ctx context.Context) ([]string, *replication.Change
 	pattern := t.topicGlob()
 	schema, table, _ := strings.Cut(t.outbox, ".")
 	if own := t.event.Topic; own != "" {
-		others := tail.Matching(gapstate.EventTopics(t.cp, t.o.Router), pattern, schema, table)
-		others = slices.DeleteFunc(others, func(topic string) bool { return topic == own })
+		state, err := gapstate.Of(t.cp)
+		if err != nil {
+			return nil, nil, err
+		}
+		entry := t.router.OutboxEntry(t.rel)
+		t.former = absent.FormerTopics(t.cp, t.o.Router, state, entry)
+		others := slices.Concat(absent.PossibleTopics(t.cp, t.o.Router, entry, schema, table), t.former)
+		slices.Sort(others)
+		others = slices.DeleteFunc(slices.Compact(others), func(topic string) bool { return topic == own })
 		home := &replication.Change{Op: replication.OpRead, Relation: t.rel, New: t.row.Tuple}
 		return append([]string{own}, others...), home, nil
 	}
@@ -269,7 +278,10 @@ func (t *eventTarget) isSame(r *kgo.Record) bool {
 // delivered implements target. Another outbox may have used the same id in the topic, so a row's content must match.
 func (t *eventTarget) delivered(ctx context.Context, found []*kgo.Record) (_ bool, _ int, err error) {
 	if t.event.Topic != "" {
-		isEvent := func(r *kgo.Record) bool { return !t.isElsewhere(r.Topic) && t.isSame(r) }
+		isEvent := func(r *kgo.Record) bool {
+			isOwnTopic := !t.isElsewhere(r.Topic) || slices.Contains(t.former, r.Topic)
+			return isOwnTopic && t.isSame(r)
+		}
 		return slices.ContainsFunc(found, isEvent), len(found), nil
 	}
 	for _, r := range found {

@@ -3,6 +3,8 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -14,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/command/find"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
@@ -119,4 +122,78 @@ func TestARepairOfDeadLettersWaitsOnThePrimary(t *testing.T) {
 	s.shows("dead letters: 1", true)
 	s.Kafka.CreateTopic(t, s.Name+".late", 1)
 	s.waitsForOtherSender("late")
+}
+
+// The row gets another id, which stands for an event that compaction has removed.
+func TestAbsenceProvesNothingInATopicThatWasCompacted(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "backlog", func(s *eventShop) {
+		setPolicy := func(policy string) {
+			s.KafkaScript("kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type topics --entity-name " +
+				s.Name + ".good --add-config cleanup.policy=" + policy)
+		}
+		s.SQL("ALTER TABLE outbox ADD aggregate_id text DEFAULT 'a'")
+		s.emit(2, "good")
+		s.command(0, "run --until-caught-up")
+		s.PG.Exec("UPDATE outbox SET id = 1")
+		setPolicy("compact")
+		s.command(0, "run --until-caught-up")
+		setPolicy("delete")
+		s.start()
+		s.command(4, "verify --repair --table outbox", "compaction may have removed")
+		s.command(4, replayInPlace, "sent 0 events", "compaction")
+		runFind(s.t, harness.WriteConfig(s.t, s.config), find.Unknown, "outbox --event 1").says("compaction may have removed")
+		s.has("good", "a")
+	})
+}
+
+// Another tenant takes the former name, and with it the member that the checkpoint had for it.
+func TestTheEventsOfARenamedTenantAreNotSentAgain(t *testing.T) {
+	t.Parallel()
+	s := &eventShop{World: harness.Restricted(t), t: t}
+	const tenant = `CREATE SCHEMA a; CREATE TABLE a.outbox (id int PRIMARY KEY, event_type text DEFAULT 'made', payload text)`
+	s.SQL(tenant + "; INSERT INTO a.outbox (id, payload) VALUES (1, 'x')")
+	s.config = s.Config("  tables: []\ntopics: {partitions: 1}\n" +
+		"outbox: [{table: '*.outbox', snapshot: all, after: keep, topic: '{prefix}.{schema}'}]")
+	s.SetUp(s.config)
+	s.command(0, "run --until-caught-up")
+	s.SQL("ALTER SCHEMA a RENAME TO b; " + tenant)
+	s.SetUp(s.config)
+	s.command(0, "run --until-caught-up")
+
+	s.start()
+	s.command(4, "verify --repair --table b.outbox", "former topic")
+	s.command(4, "outbox replay --table b.outbox --all --in-place --yes", "sent 0 events", "former topic")
+	runFind(t, harness.WriteConfig(t, s.config), find.Delivered, "b.outbox --event 1")
+	s.has("a", "1")
+}
+
+// The outbox has no time, so only their xmin tells the rows of the gap from the one whose event has expired.
+func TestARepairLeavesAGuessFromXminsToThePrintedReplay(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "backlog", func(s *eventShop) {
+		s.config = strings.Replace(s.config, "after: mark", "after: keep", 1)
+		s.command(0, "run --until-caught-up")
+		s.emit(1, "good")
+		s.command(0, "run --until-caught-up")
+		s.expire("good")
+		publication := "ALTER PUBLICATION walrelay_" + s.Name + "_insert "
+		s.PG.Exec(publication + "DROP TABLE outbox")
+		s.emit(2, "good")
+		s.PG.Exec(publication + "ADD TABLE outbox")
+		s.start()
+		s.shows("may be missing", true)
+		repair := harness.Start(s.t, s.config, "verify", "--repair", "--table", "outbox")
+		code := repair.Wait(longTimeout)
+		printed := regexp.MustCompile(`walrelay (outbox replay) -c \S+ (.* --in-place)`).FindStringSubmatch(repair.Stdout())
+		if code != 4 || printed == nil {
+			s.t.Fatalf("exit code %d\n%s", code, repair.Stdout())
+		}
+		s.has("good", "")
+		script := fmt.Sprintf("%s %s -c %s %s --yes", harness.Binary(s.t), printed[1], harness.WriteConfig(s.t, s.config), printed[2])
+		if out, err := exec.CommandContext(s.t.Context(), "sh", "-c", script).CombinedOutput(); err != nil {
+			s.t.Fatalf("%s: %v\n%s", script, err, out)
+		}
+		s.has("good", "2")
+	})
 }

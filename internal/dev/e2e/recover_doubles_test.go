@@ -107,7 +107,7 @@ func TestARepairAfterALaggingConnectorsRecoverySendsNoExpiredEvent(t *testing.T)
 	b.sh(0, "walrelay recover --yes 2>&1"+eventsFile, ": 4 rows are sent", "4 rows of outbox")
 	b.sh(0, catchUpEvents)
 	harness.Start(t, b.read("shop-events.yaml"))
-	b.sh(4, repairOutbox+" 2>&1", "has expired or was skipped; walrelay outbox replay")
+	b.sh(4, repairOutbox+" 2>&1", "has expired or was skipped", "--where CONDITION --in-place")
 	b.wantEvents("2 3 4")
 }
 
