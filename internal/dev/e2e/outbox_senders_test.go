@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -164,13 +165,19 @@ func TestEventsWaitWhileASecondSenderRuns(t *testing.T) {
 	waitStreaming(two)
 	one := harness.Start(t, u.sh(0, "cat one.yaml"))
 	u.pg.Exec(`INSERT INTO outbox VALUES (2, 'order', '1', '[2]')`)
-	stop := one.WaitLog(longTimeout, harness.Message("this instance stops at an event"))
-	if cause := stop.Field("cause"); !strings.Contains(cause, "connector two also sends") {
-		t.Errorf("the event waits because: %s", cause)
+	waitStatus := func(waits bool) (status string) {
+		harness.WaitFor(t, "the wait to begin or end", longTimeout, func() (bool, error) {
+			_, status = one.Admin().Get("/status")
+			return strings.Contains(status, `"`+string(problem.EventWaits)+`"`) == waits, nil
+		})
+		return status
+	}
+	if status := waitStatus(true); !strings.Contains(status, "outbox-has-other-sender under accept") {
+		t.Errorf("the status is: %s", status)
 	}
 	two.Term()
 	two.Wait(longTimeout)
-	one.WaitLog(longTimeout, harness.Message("this instance no longer waits for an event"))
+	waitStatus(false)
 }
 
 func TestInitTakesNeitherTheNameNorTheOutboxOfAnotherConnector(t *testing.T) {
