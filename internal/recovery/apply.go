@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -180,7 +179,7 @@ func (m movement) moved(live checkpoint.Checkpoint) checkpoint.Checkpoint {
 
 // Rewind returns what Set makes of a checkpoint when it goes back to the end of a transaction.
 func Rewind(live checkpoint.Checkpoint, to checkpoint.LSN) checkpoint.Checkpoint {
-	return movement{to: to, undone: undoneReads(live.Members, to)}.moved(live)
+	return movement{to: to, undone: memberstate.UndoneReads(live.Members, to)}.moved(live)
 }
 
 // readAll makes initial snapshots read every row, because the stream does not deliver skipped changes. A read
