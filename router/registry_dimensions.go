@@ -18,9 +18,11 @@ func (p *tablePlan) hasOldDimensions(c *replication.Change) bool {
 	return p.hasDimensions && c.Read != nil && c.Read.Time.Sub(p.firstRead) > dimensionsPeriod
 }
 
-// nestArrays gives the arrays in the schema of a table's values their declared dimensions. Key columns stay flat, because
-// the schema of a key is part of its bytes.
-func (r *Router) nestArrays(p *tablePlan, first *replication.Change, types []*format.Type, value *schema.Type) (err error) {
+// nestArrays gives the arrays in the schema of a table's values their declared dimensions. Key columns stay flat,
+// because the schema of a key is part of its bytes.
+func (r *Router) nestArrays(
+	p *tablePlan, first *replication.Change, types []*format.Type, value *schema.Type,
+) (err error) {
 	if !r.wire.Value.Registered() || len(types) == 0 {
 		return nil
 	}

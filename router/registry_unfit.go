@@ -76,9 +76,9 @@ func (p *tablePlan) hasSpecialDecimal(row, fill replication.Tuple) bool {
 	})
 }
 
-// MarkUnfit returns a decoded value in which each unfit value is wrapped, as in {"overflow":"NaN"}. So a record that has
-// a value only in its header differs from a row that fits today's schema. marked reports whether there is such a value.
-// It may be called concurrently with other methods.
+// MarkUnfit returns a decoded value in which each unfit value is wrapped, as in {"overflow":"NaN"}. So a record that
+// has a value only in its header differs from a row that fits today's schema. marked reports whether there is such a
+// value. It may be called concurrently with other methods.
 func (f *RowForm) MarkUnfit(value, overflow []byte) (_ []byte, marked bool) {
 	unfit := f.p.unfitValues(overflow)
 	if len(unfit) == 0 || !json.Valid(value) {

@@ -25,7 +25,7 @@ type eventWarning struct {
 	dismissal string // the command that ends it
 }
 
-// addEventWarnings makes the outboxes with such a warning incomplete. An outbox of logical messages gets an entry for that.
+// addEventWarnings makes the outboxes with such a warning incomplete. An outbox of logical messages gets an entry.
 func (v *run) addEventWarnings(ctx context.Context, report *Report) error {
 	if len(v.o.Router.Outbox) == 0 {
 		return nil

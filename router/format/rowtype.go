@@ -67,8 +67,8 @@ type AttributeRow struct {
 }
 
 func (r RowTypeRow) equal(o RowTypeRow) bool {
-	return r.Relation == o.Relation && r.Changing == o.Changing && r.Bounds == o.Bounds && r.Dimensions == o.Dimensions &&
-		slices.Equal(r.Related, o.Related) && slices.Equal(r.Attributes, o.Attributes)
+	return r.Relation == o.Relation && r.Changing == o.Changing && r.Bounds == o.Bounds &&
+		r.Dimensions == o.Dimensions && slices.Equal(r.Related, o.Related) && slices.Equal(r.Attributes, o.Attributes)
 }
 
 func (r *Resolver) buildRow(row RowTypeRow, parents []uint32) RowType {

@@ -143,7 +143,8 @@ func (t *eventTarget) offer(row *verify.Row) error {
 	}
 	if t.form.IDColumn() != "" || string(event.ID) == t.id {
 		// The next row overwrites the bytes of this event.
-		event.Topic, event.Key, event.Value = strings.Clone(event.Topic), bytes.Clone(event.Key), bytes.Clone(event.Value)
+		event.Topic = strings.Clone(event.Topic)
+		event.Key, event.Value = bytes.Clone(event.Key), bytes.Clone(event.Value)
 		t.row, t.event, t.fault, t.rows = row, event, fault, t.rows+1
 		t.id = cmp.Or(string(event.ID), t.id)
 	}

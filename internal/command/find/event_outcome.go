@@ -55,7 +55,8 @@ func (t *eventTarget) arrival() outcome {
 	if t.row != nil || t.rel == nil {
 		return outcome{result: Delivered}
 	}
-	return outcome{result: Delivered, reason: cmp.Or(t.unread, "no row of it was found") + ", so only the id was compared"}
+	reason := cmp.Or(t.unread, "no row of it was found") + ", so only the id was compared"
+	return outcome{result: Delivered, reason: reason}
 }
 
 // deadLetter returns an outcome if the event is a dead letter that was never sent.

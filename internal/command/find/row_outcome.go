@@ -83,7 +83,8 @@ func (t *rowTarget) explain(verdict verify.Verdict, columns []string) outcome {
 			"were not compared"}
 	case verify.Trimmed:
 		return outcome{Delivered, "the topic lacks some of the row's values, because they are too large " +
-			"(format.oversize), or their schema cannot express them", "if consumers need those values, see: " + problem.Run("walrelay status -c FILE")}
+			"(format.oversize), or their schema cannot express them",
+			"if consumers need those values, see: " + problem.Run("walrelay status -c FILE")}
 	case verify.Missing:
 		return outcome{Missing, t.whyMissing() + warnings, t.repair()}
 	case verify.Extra:

@@ -28,7 +28,8 @@ var watched = []struct {
 	{catalog: "pg_index", rows: userRelation("indrelid")},
 	{catalog: "pg_inherits", rows: userRelation("inhrelid")},
 	{catalog: "pg_partitioned_table", rows: userRelation("partrelid")},
-	{catalog: "pg_constraint", rows: "(contype = 'p' OR contype = 'n' AND NOT convalidated) AND " + userRelation("conrelid")},
+	{catalog: "pg_constraint", rows: "(contype = 'p' OR contype = 'n' AND NOT convalidated) AND " +
+		userRelation("conrelid")},
 	{catalog: "pg_depend", rows: "classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND " + userRelation("objid")},
 	{catalog: "pg_type", rows: userObject + " AND typnamespace NOT IN (SELECT oid FROM temporary_schema)"},
 	{catalog: "pg_enum", rows: "true"},

@@ -57,8 +57,8 @@ func (cl confluent) lookup(ctx context.Context, subject string, v schema.Version
 // isOwn reports whether an answer about a subject, which names answered, is a version of that subject. If the default
 // context has no match, Confluent's registry answers from any other, and each context counts its ids from 1.
 //
-// The URL, a proxy or an alias may select a context, so the name alone does not tell. A subject's list of versions never
-// comes from another context.
+// The URL, a proxy or an alias may select a context, so the name alone does not tell. A subject's list of versions
+// never comes from another context.
 func (cl confluent) isOwn(ctx context.Context, subject, answered string, version int) (bool, error) {
 	if namesContext := strings.HasPrefix(answered, ":."); !namesContext {
 		return true, nil
@@ -79,7 +79,9 @@ func (cl confluent) read(ctx context.Context, v schema.Version) (schema.Version,
 	return versionOf(v.ID, s), err
 }
 
-func (cl confluent) versions(ctx context.Context, subject string, withDeleted bool, p *progress) ([]schema.Version, error) {
+func (cl confluent) versions(
+	ctx context.Context, subject string, withDeleted bool, p *progress,
+) ([]schema.Version, error) {
 	live, err := cl.SubjectVersions(ctx, subject)
 	numbers := live
 	if withDeleted && unlessMissing(err) == nil {
@@ -128,8 +130,8 @@ func (cl confluent) add(ctx context.Context, subject string, v schema.Version) (
 	return v, err
 }
 
-// checkMode is needed because a test of compatibility ignores the mode. It passes if the registry does not show its mode:
-// some have none, and reading it is a right that delivery does not need.
+// checkMode is needed because a test of compatibility ignores the mode. It passes if the registry does not show its
+// mode: some have none, and reading it is a right that delivery does not need.
 func (cl confluent) checkMode(ctx context.Context, subject string) error {
 	// Not every registry knows defaultToGlobal. Package sr does not know every mode.
 	for _, path := range []string{"/mode/" + url.PathEscape(subject), "/mode"} {
