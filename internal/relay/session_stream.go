@@ -83,8 +83,8 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	l := newLoop(loopParts{
 		source: s.stream, sink: out, topics: s.topics(), observer: s.status, late: late, standbys: standbys,
 		router: s.router, tables: tables, marks: marks, anchor: s.anchor.Position, inbox: in, log: s.log,
-		notices:  router.NewNotices(s.router, cp, tables.WithAddedValues(ctx, s.lookup.DescribeColumns)),
-		retried:  newRetriedEvent(s.status.event, cp),
+		notices: router.NewNotices(s.router, cp, tables.WithAddedValues(ctx, s.lookup.DescribeColumns)),
+		retried: newRetriedEvent(s.status.event, cp),
 		inserts: &outbox.Inserts{
 			Skip: s.o.Router.SkipsMarked, Router: s.router, Conn: s.conn, Lookup: s.lookup, Members: cp.Members,
 			WALEnd: s.facts.Database.WALEnd, Skipped: s.pending.SkippedInserts, Logger: s.log,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/dev/hosting"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 var compactCommand = regexp.MustCompile(`kafka-configs.sh .*compaction.lag.ms=\d+,delete.retention.ms=\d+'?`)
@@ -102,7 +103,7 @@ func TestTheStreamWaitsForAnUncompactedTopicThatReplacesADeletedOne(t *testing.T
 	b.kafka.CreateTopic(t, b.topic("replaced"), 1)
 	b.pg.Exec(`DELETE FROM replaced WHERE id = 1`)
 	p := b.start()
-	p.WaitLog(longTimeout, harness.Text("the stream waits for a table: public.replaced"))
+	p.WaitLog(longTimeout, harness.Text(survey.ErrHeld.Error()), mentions("public.replaced"))
 	if n := len(b.kafka.Committed(t, b.topic("replaced"))); n > 0 {
 		t.Errorf("the uncompacted topic has %d records", n)
 	}
