@@ -18,7 +18,6 @@ const (
 	foreignText = "the text is a server's or a library's, which has no value for it"
 	wrapperText = "fmt.Errorf keeps a wrapper's own words only around the text of its cause"
 	otherDSN    = "replication.Connect takes no key, and its errors name source.dsn"
-	placeholder = "stored texts have the placeholder, because they are also printed on other hosts"
 	notText     = "it looks for a marker in SQL or in a column's name, which no message has"
 )
 
@@ -48,8 +47,6 @@ var maySearch = map[string]string{
 	"connector.Describe": wrapperText,
 	"main.messages":      wrapperText,
 	"problem.WithHint":   wrapperText,
-
-	"main.Write": placeholder,
 
 	"guard.allTriggers": notText,
 	"outbox.names":      notText,
@@ -183,7 +180,7 @@ func TestTheWordsThatCodeSearchesForAreWrittenAlike(t *testing.T) {
 		}
 		for _, found := range placeholders.FindAllString(string(source), -1) {
 			if found != " -c FILE" && found != "--bootstrap-server HOST:PORT" {
-				t.Errorf("%s: main.Write does not fill in %q; write -c FILE or --bootstrap-server HOST:PORT", file, found)
+				t.Errorf("%s: advise.Local does not fill in %q; write -c FILE or --bootstrap-server HOST:PORT", file, found)
 			}
 		}
 	}
