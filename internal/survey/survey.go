@@ -340,14 +340,15 @@ func (s *Surveyor) Plan(ctx context.Context, v *Result) (p replication.Plan, war
 	if err != nil {
 		return p, nil, err
 	}
-	warnings = slices.Concat(twins, unmatchedEntries, trees, v.columnWarnings(), unlisted, s.awaitedColumns(v),
+	warnings = slices.Concat(s.renameProblems(),
+		twins, unmatchedEntries, trees, v.columnWarnings(), unlisted, s.awaitedColumns(v),
 		problem.ID("hidden-column-has-new-name").WarningsOf(problem.HiddenRenamed, v.Columns.Renamed...), s.configChanges(v),
 		v.attached.warnings, v.narrowedOutboxes, v.unfinished, s.doubtWarnings(v),
 		setupWarnings("column-entry-matches-nothing", s.unmatchedColumns(v)),
 		v.unloggedPartitions(), setupWarnings("row-filter-outdated", v.filterWarnings()),
 		setupWarnings("shared-topic-truncates", s.sharedTopicWarnings(v)),
 		setupWarnings("topic-has-other-writer", s.writerWarnings(v)),
-		s.truncateWarnings(v), patterns, s.markWarnings, s.renameProblems())
+		s.truncateWarnings(v), patterns, s.markWarnings)
 	if s.o.Existing {
 		cover, err := replication.Cover(ctx, v.in.Conn, tables, o)
 		if err != nil {

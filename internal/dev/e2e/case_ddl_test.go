@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -94,7 +94,6 @@ func TestATableRenamedAndMovedToAnotherSchema(t *testing.T) {
 	} {
 		c.pg.Exec(sql)
 	}
-	// One transaction, so that the insert is published before the connector removes the table from the publication.
 	c.exec(c.session(), "ALTER TABLE d_new SET SCHEMA arch; INSERT INTO arch.d_new VALUES (3)")
 	log := c.deliveredLog()
 	changes := c.changesOf(log)
@@ -113,6 +112,7 @@ func TestATableRenamedAndMovedToAnotherSchema(t *testing.T) {
 	harness.WaitFor(t, "id 3 to count as excluded", harness.DefaultTimeout, func() (bool, error) {
 		return c.metric("walrelay_records_total", `outcome="excluded"`, "arch") == 1, nil
 	})
-	c.pg.WaitValue("0", "SELECT count(*) FROM pg_publication_tables WHERE pubname = $1", "walrelay_"+c.name)
-	c.proc.WaitLog(harness.DefaultTimeout, harness.Field("table", "arch.d_new"), harness.Message(logmsg.TableRemoved))
+	wantLine(t, c.proc.WaitLog(harness.DefaultTimeout, hasCode(problem.Setup), mentions("arch.d_new")),
+		harness.Text("was renamed to arch.d_new"))
+	c.pg.WaitValue("1", "SELECT count(*) FROM pg_publication_tables WHERE pubname = $1", "walrelay_"+c.name)
 }

@@ -75,7 +75,7 @@ func testRegistryFormat(t *testing.T, format, registry yamlMap) *scenario {
 	c.expectOutput("verify", 4, "1 rows have values that their schema cannot express")
 	c.expectOutput("tail "+c.name+".ddl "+c.name+".txn -o json", 0, `"added":["later"]`, `"changes":3`)
 	c.expectOutput("tail t ev", 0, `"one!"`, `[[1],[2]]`, `"type":"paid"`)
-	c.expectOutput("replay --from-lsn "+from.String()+" --topic-prefix again"+c.name, 0)
+	c.expectOutput("replay --from-lsn "+from.String()+" --to-lsn "+c.walEnd().String()+" --topic-prefix again"+c.name, 0)
 	c.kafka.WaitCommitted(t, "again"+c.name+".public.t", 3)
 	c.expectOutput("tail again"+c.name+".public.t", 0, `"one!"`)
 	c.stop()

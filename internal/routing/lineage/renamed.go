@@ -84,14 +84,14 @@ func (t *Tracker) answersRename(f forest, oid uint32) bool {
 	b := f.tables[oid]
 	selected, excludedBy := t.decide(f, oid, b.Schema, b.Name)
 	switch {
-	case selected, t.rules.matches(b), t.rules.isOutbox(b):
+	case selected, t.rules.isOutbox(b):
 		return true
 	case f.hasNameOfRoot(oid): // ATTACH PARTITION has rules of its own
 		return true
-	case f.outboxes[oid] != "": // a file for events alone excludes "*.*"
+	case f.outboxes[oid] != "": // no pattern selects a former outbox, and a file for events alone excludes "*.*"
 		return t.ExcludesByName(b.Schema, b.Name)
 	}
-	return t.rules.excludes(b) || excludedBy != 0
+	return t.rules.matches(b) || t.rules.excludes(b) || excludedBy != 0
 }
 
 // hasNameOfRoot reports whether a table is a partition whose rows the stream has under another table's name.
