@@ -18,6 +18,7 @@ jobs:
           # These are jobs of their own, because the flag leaves out the worlds that poll.
           - {kafka: fake, nodes: 1, flags: -kafka-changes all}
           - {kafka: 3.9.1, nodes: 1, flags: -kafka-changes all}
+          - {kafka: fake, nodes: 1, flags: -kafka-changes all -changed-rows}
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
