@@ -133,7 +133,7 @@ func (r *insertedRows) prepare(ctx context.Context, t *insertedTable, c *replica
 	}
 	q.columns = slices.Clone(q.key)
 	for at, column := range t.rel.Columns {
-		isNeeded := t.uses[column.Name] != nil || column.Name == t.Created
+		isNeeded := t.uses[column.Name] != nil || column.Name == t.Created || at == t.column
 		if isNeeded && names[at].name != "" && !slices.Contains(q.key, at) {
 			q.columns = append(q.columns, at)
 		}

@@ -41,6 +41,7 @@ type Inserts struct {
 
 	rows        insertedRows
 	samplesFrom time.Time
+	payload     Payload
 }
 
 // Fate is what becomes of an insert.
@@ -71,6 +72,7 @@ func (m *Inserts) Decide(ctx context.Context, c *replication.Change) (Fate, erro
 	if m == nil || len(m.Skip) == 0 || c.Op != replication.OpCreate {
 		return Sent, nil
 	}
+	m.payload = Committed
 	t, err := m.table(ctx, c)
 	if err != nil || t.Entry == "" {
 		return Sent, err

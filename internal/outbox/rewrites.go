@@ -20,6 +20,19 @@ import (
 // table, they take at most 1/pendingShare of the time.
 const sampleInterval = 2 * time.Second
 
+// Payload says what is known about the payload of an event.
+type Payload uint8
+
+// The states of a payload. The last two are for an empty one whose row is gone.
+const (
+	Committed        Payload = iota
+	MayBePlaceholder         // it may have been meant, as for a tombstone
+	Placeholder              // the application is known to change its rows
+)
+
+// LastPayload describes the event of the last Decide.
+func (m *Inserts) LastPayload() Payload { return m.payload }
+
 // rewrites is what Inserts knows about the rows of one version of an outbox.
 type rewrites struct {
 	uses    map[string][]string // see router.Router.EventUses
@@ -68,6 +81,10 @@ func (m *Inserts) fill(ctx context.Context, t *insertedTable, c *replication.Cha
 		return fmt.Errorf("read the row of an event of %s: %w", t.Entry, err)
 	case row != nil:
 		m.compare(t, c, row)
+	case t.lacksPayload(c.New) && t.readsAll:
+		m.payload = Placeholder
+	case t.lacksPayload(c.New):
+		m.payload = MayBePlaceholder
 	}
 	return nil
 }
@@ -119,21 +136,29 @@ func (m *Inserts) compare(t *insertedTable, c *replication.Change, row *storedRo
 		return
 	}
 	wasFilled := t.lacksPayload(c.New) && slices.Contains(changed, t.payload) && !t.lacksPayload(row.values)
+	// In WAL that is read again, the mark has replaced the xmin that showed the change at the first delivery.
+	markHidesXmin := t.readsAll && slices.Contains(changed, t.column)
 	for _, at := range changed {
 		name := t.rel.Columns[at].Name
-		showsState := at == t.column || isUsedAs(t.uses[name], "where") && at != t.payload
-		isFilledValue := wasFilled && !showsState
+		selectsRows := isUsedAs(t.uses[name], "where") && at != t.payload
+		showsState := at == t.column || selectsRows
 		switch {
-		case isOwn, isFilledValue:
+		case isOwn, wasFilled && !showsState:
 			c.New[at] = row.values[at]
 		case row.values[at].Kind == replication.ValueNull: // a relay may clear the payload of a sent row
+		case markHidesXmin && !showsState:
+			c.New[at] = row.values[at]
 		case isUsedAs(t.uses[name], "payload", "type", "aggregate_type", "aggregate_id", "partition_key", "key",
 			"topic", "route"):
 			m.warnRewritten(t, fmt.Sprintf("column %q of a row of outbox %s was changed in a later transaction or a "+
 				"savepoint; the event has the inserted value, and the change is not sent", name, t.Entry), insertOnce)
 		}
 	}
-	if t.readsAll = t.readsAll || isOwn; isOwn && m.Questions != nil {
+	if !isOwn && !wasFilled {
+		return
+	}
+	t.readsAll = true
+	if m.Questions != nil {
 		m.Questions.State.SetChangesRows(t.Entry)
 	}
 }

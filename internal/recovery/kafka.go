@@ -131,7 +131,7 @@ func (p *Plan) prepareKafka(ctx context.Context) error {
 		return s.explainUnread(err)
 	}
 	s.topics.warnings = s.kafkaWarnings()
-	return s.refuseUnwritable(ctx)
+	return errors.Join(s.refuseUnwritable(ctx), s.refuseCompacted(ctx))
 }
 
 // findSuspects sets s.topics, with the cause and the topics that are not the known ones.

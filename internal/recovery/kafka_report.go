@@ -73,6 +73,10 @@ func (s *session) eventSteps() (lines []string) {
 	for _, why := range slices.Sorted(maps.Keys(events.Withheld)) {
 		lines = append(lines, fmt.Sprintf("%d events are not sent, because they %s.", events.Withheld[why], why))
 	}
+	if events.Empty > 0 {
+		lines = append(lines, fmt.Sprintf("%d of the sent events have an empty payload, and their rows are deleted. If the "+
+			"application has filled that payload after the insert, the WAL does not have it.", events.Empty))
+	}
 	for _, refusal := range events.Unread {
 		lines = append(lines, fmt.Sprintf("The rows of an outbox cannot be read: %v", refusal))
 	}

@@ -5,8 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/recovery/resend"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // findSources sets s.topics.sources to the outboxes whose rows may belong to a lost topic.
@@ -22,7 +25,6 @@ func (s *session) findSources(ctx context.Context) (err error) {
 		state.UseRoutes(s.Live, s.o.Router, time.Now())
 	}
 	for _, table := range t.outboxes {
-		name := table.String()
 		isConcerned := s.Live.IsZero() || slices.ContainsFunc(lost, s.patternOf(table).Fits)
 		if state.Resending != "" {
 			isConcerned = len(state.Restoring[table.OID]) > 0
@@ -30,12 +32,27 @@ func (s *session) findSources(ctx context.Context) (err error) {
 		if !isConcerned {
 			continue
 		}
-		since := []time.Time{state.Skipped, state.Rerouted}
-		if !s.o.Snapshot.ReadsOutbox(name) && !slices.Contains(state.BeganEmpty, table.OID) {
-			since = append(since, s.Live.Members[name].Began.At)
-		}
-		restores := !t.running && !slices.Contains(t.beingRead, table.OID)
-		t.sources = append(t.sources, resend.Source{Name: name, Restores: restores, Since: slices.MaxFunc(since, time.Time.Compare)})
+		t.sources = append(t.sources, s.sourceOf(table, state))
 	}
 	return nil
+}
+
+// sourceOf says which rows of an outbox are known to have gone to today's topics.
+func (s *session) sourceOf(table snapshot.Published, state gapstate.State) resend.Source {
+	name := table.String()
+	source := resend.Source{Name: name, Restores: !s.topics.running && !slices.Contains(s.topics.beingRead, table.OID)}
+	since, began := []time.Time{state.Skipped, state.Rerouted}, s.Live.Members[name].Began.At
+	switch {
+	case slices.Contains(state.BeganEmpty, table.OID):
+	case !s.o.Snapshot.ReadsOutbox(name):
+		since = append(since, began)
+	case glob.Value(s.o.Snapshot.Outbox, name) != plan.BacklogAll:
+		source.MarkedSince = began
+	}
+	if entry := s.entryOf(table); entry != nil {
+		_, renamed := state.FormerNames(entry)
+		since = append(since, renamed)
+	}
+	source.Since = slices.MaxFunc(since, time.Time.Compare)
+	return source
 }

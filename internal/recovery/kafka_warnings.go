@@ -24,16 +24,26 @@ const (
 	askConsumers = "check whether the consumers have read them"
 )
 
-// patternOf returns the topics that the rows of an outbox can choose.
-func (s *session) patternOf(table snapshot.Published) absent.Pattern {
-	entries := map[string]*outbox.Options{}
-	for i, entry := range s.o.Router.Outbox {
+// entryOf returns the entry of an outbox under the table's own name, or nil.
+func (s *session) entryOf(table snapshot.Published) *outbox.Options {
+	entries := map[string]outbox.Options{}
+	for _, entry := range s.o.Router.Outbox {
 		if entry.Prefix == "" {
-			entries[entry.Schema+"."+entry.Table] = &s.o.Router.Outbox[i]
+			entries[entry.Schema+"."+entry.Table] = entry
 		}
 	}
 	entry, found := glob.Lookup(entries, table.String())
 	if !found {
+		return nil
+	}
+	entry.Schema, entry.Table = table.Schema, table.Name
+	return &entry
+}
+
+// patternOf returns the topics that the rows of an outbox can choose.
+func (s *session) patternOf(table snapshot.Published) absent.Pattern {
+	entry := s.entryOf(table)
+	if entry == nil {
 		return "*"
 	}
 	return absent.PatternOf(s.o.Router, entry, table.Schema, table.Name)
@@ -178,7 +188,7 @@ func (s *session) otherEvents(owned map[string]bool) (texts []string) {
 
 // withheldTexts describes the events of the WAL that may be missing, and are not sent.
 func withheldTexts(withheld map[resend.Reason]int64) (texts []string) {
-	for _, why := range []resend.Reason{resend.Unroutable, resend.Emptied, resend.Unmirrored} {
+	for _, why := range []resend.Reason{resend.Unroutable, resend.Emptied, resend.Unmirrored, resend.Unfilled} {
 		if n := withheld[why]; n > 0 {
 			texts = append(texts, fmt.Sprintf("%d events %s", n, why))
 		}

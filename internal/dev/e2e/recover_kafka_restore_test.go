@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -9,7 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/dev/hosting"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/recovery/resend"
 )
 
 func TestALostTopicGetsTheRowsOfItsRetentionBeforeTheWAL(t *testing.T) {
@@ -140,4 +143,68 @@ func TestTheTransactionsOfAMirrorAreNoSignOfLostCheckpoints(t *testing.T) {
 	}
 	c.deliver(1)
 	c.wantEvents(1, 2, 3, 4)
+}
+
+func TestARecoveryWaitsForACompactedTopicAndLeavesOutTheRowsOfAFormerRelay(t *testing.T) {
+	t.Parallel()
+	c := &lostKafka{scenario: newScenario(t)}
+	c.events = c.name + ".events"
+	c.pg.Exec(`CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_id text NOT NULL, payload jsonb NOT NULL,
+		event_type text NOT NULL DEFAULT 'paid', created_at timestamptz DEFAULT now(), published_at timestamptz);
+		INSERT INTO outbox (aggregate_id, payload, published_at) VALUES ('a', '-1', now()), ('a', '0', NULL)`)
+	c.set(yamlMap{
+		"admin": yamlMap{"listen": "127.0.0.1:0"}, "topics": yamlMap{"partitions": 1}, "snapshot": yamlMap{"mode": "initial"},
+		"outbox": []any{yamlMap{"table": "public.outbox", "topic": c.events, "after": "mark"}},
+	})
+	c.catchUp()
+	c.deliver(2)
+	c.renewAnchor()
+	c.copyOf(c.events, "compact", nil)()
+	code, _, refusal := c.command("recover", "--accept-kafka", "--yes")
+	if code != 4 || len(c.kafka.Committed(t, c.events)) > 0 {
+		t.Fatalf("exit code %d, want 4 and no event in the compacted topic:\n%s", code, refusal)
+	}
+	remedy := regexp.MustCompile(`kafka-configs.sh .*cleanup.policy=delete'?`).FindString(refusal)
+	failOn(t, hosting.RunKafkaScript(t.Context(), kadm.NewClient(c.kafka.Client(t)), remedy))
+	c.accept(3)
+	c.wantEvents(0, 1, 2)
+}
+
+func TestALostTopicGetsNoRowsFromBeforeItsTenantWasRenamed(t *testing.T) {
+	t.Parallel()
+	c := &lostKafka{scenario: newScenario(t)}
+	c.pg.Exec(`CREATE SCHEMA tenant_a; CREATE TABLE tenant_a.outbox (id bigserial PRIMARY KEY, aggregate_id text NOT NULL,
+		payload jsonb NOT NULL, event_type text NOT NULL DEFAULT 'paid', created_at timestamptz DEFAULT now())`)
+	c.set(yamlMap{
+		"admin": yamlMap{"listen": "127.0.0.1:0"}, "topics": yamlMap{"partitions": 1}, "snapshot": yamlMap{"mode": "initial"},
+		"outbox": []any{yamlMap{"table": "tenant_*.outbox", "topic": c.name + ".{schema}", "after": "keep"}},
+	})
+	c.catchUp()
+	c.pg.Exec("INSERT INTO tenant_a.outbox (aggregate_id, payload) VALUES ('a', '1')")
+	c.catchUp()
+	c.pg.Exec("ALTER SCHEMA tenant_a RENAME TO tenant_b")
+	c.catchUp()
+	c.pg.Exec("INSERT INTO tenant_b.outbox (aggregate_id, payload) VALUES ('a', '2')")
+	c.catchUp()
+	c.renewAnchor()
+	c.events = c.name + ".tenant_b"
+	c.deleteTopic(c.events)
+	c.accept(1)
+	c.wantEvents(2)
+}
+
+func TestARecoverySendsNoPlaceholderOfAnOutboxWhoseRowsChange(t *testing.T) {
+	t.Parallel()
+	c := newLostKafka(t, "mark", nil)
+	lagging := c.mirrorEvents()
+	c.pg.Exec("INSERT INTO outbox (aggregate_id, payload) VALUES ('a', '{}'); UPDATE outbox SET payload = '3' WHERE id = 3")
+	c.pg.Exec("INSERT INTO outbox (aggregate_id, payload) VALUES ('a', '-1'); UPDATE outbox SET payload = '4' WHERE id = 4")
+	c.catchUp()
+	c.pg.Exec("DELETE FROM outbox WHERE id = 3")
+	lagging()
+	r := c.accept(1)
+	c.wantEvents(1, 2, 4)
+	if losses := strings.Join(r.Losses, "\n"); !strings.Contains(losses, "1 events "+string(resend.Unfilled)) {
+		t.Errorf("no warning names the event whose row is deleted: %s", losses)
+	}
 }

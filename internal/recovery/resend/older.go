@@ -38,6 +38,8 @@ type Source struct {
 	Restores bool
 	// Since is the time before which a row may have been left unsent on purpose, or have gone to another topic.
 	Since time.Time
+	// MarkedSince is the time before which a mark is that of a former relay, so that its row was never sent.
+	MarkedSince time.Time
 }
 
 // olderRow is a row that its lost topic would still have, unless Withheld says why that is not known.
@@ -129,11 +131,13 @@ func (s *scan) read(ctx context.Context) (err error) {
 	s.found = s.Outbox(table.OID)
 	s.found.relation = s.rows.Streamed()
 	s.found.hasUniqueIDs = slices.Equal(table.Order.Primary, []string{table.EventID})
-	err = s.o.ReadRows(ctx, s.finder, s.rows, []string{created, isPending}, func(row replication.Tuple) error {
+	extras := []string{created, markedSQL(&table, created), isPending}
+	err = s.o.ReadRows(ctx, s.finder, s.rows, extras, func(row replication.Tuple) error {
 		s.found.IsRead = true
-		values, extras := row[:len(row)-2], row[len(row)-2:]
-		at, _ := outbox.ParseTime(string(extras[0].Text))
-		return s.add(ctx, values, s.filled.Trusted(at), string(extras[1].Text) == "t")
+		values, facts := row[:len(row)-len(extras)], row[len(row)-len(extras):]
+		at, _ := outbox.ParseTime(string(facts[0].Text))
+		marked, _ := outbox.ParseTime(string(facts[1].Text))
+		return s.add(ctx, values, s.filled.Trusted(at), marked, string(facts[2].Text) == "t")
 	})
 	if err == nil {
 		s.found.IsRead = true
@@ -141,8 +145,19 @@ func (s *scan) read(ctx context.Context) (err error) {
 	return err
 }
 
-// add notes the topic of a row, and keeps the row if that topic is lost. created is zero if it is not known.
-func (s *scan) add(ctx context.Context, values replication.Tuple, created time.Time, isPending bool) error {
+// markedSQL selects the earliest time at which a row can have been marked, or NULL if it has no mark.
+func markedSQL(table *outbox.Table, created string) string {
+	switch {
+	case table.Mark == "":
+		return "NULL"
+	case table.Values == nil:
+		return pgx.Identifier{table.Mark}.Sanitize()
+	}
+	return fmt.Sprintf("CASE WHEN %s THEN NULL ELSE %s END", table.Pending, created)
+}
+
+// add notes the topic of a row, and keeps the row if that topic is lost. Each time is zero if it is not known.
+func (s *scan) add(ctx context.Context, values replication.Tuple, created, marked time.Time, isPending bool) error {
 	event, err := s.rows.Event(values)
 	if _, isInvalid := errors.AsType[*router.RouteError](err); isInvalid || event.LeftOut { // it has never had a topic
 		return nil
@@ -174,7 +189,7 @@ func (s *scan) add(ctx context.Context, values replication.Tuple, created time.T
 		row.Withheld = Overdue
 	case created.IsZero():
 		row.Withheld = Untimed
-	case created.Before(window.Sent):
+	case created.Before(window.Sent), !marked.IsZero() && marked.Before(s.MarkedSince):
 		row.Withheld = Early
 	}
 	return s.keep(ctx, row)

@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
@@ -65,6 +66,8 @@ type Comparison struct {
 	Unread []error
 	// Outboxes is filled by Outbox.
 	Outboxes map[uint32]*Outbox
+	// Empty is how many of the absent events have an empty payload, and no row that could show another one.
+	Empty int64
 	// Late means that some of them will follow newer events.
 	Late bool
 	// Withheld counts the other events that the topics lack.
@@ -106,6 +109,7 @@ const (
 	Untimed    Reason = "precede the WAL, and their rows have no time"
 	Overdue    Reason = "are older than the retention, although their rows are pending"
 	Early      Reason = "precede the WAL, and their rows may have been skipped or sent to other topics"
+	Unfilled   Reason = "got their payloads after the insert, and their rows are deleted"
 	Unmatched  Reason = "cannot be told from the events of the WAL that cannot be routed"
 
 	none Reason = "" // the event is sent, or its topic has it
@@ -122,6 +126,7 @@ type entry struct {
 	Hash      int32  // of the key, as for its partition
 	Key       uint64 // a hash
 	Outbox    uint32 // its OID; 0 for a message
+	Payload   outbox.Payload
 }
 
 type entryKind uint8
@@ -243,7 +248,7 @@ func (c *Comparison) readWAL(ctx context.Context) error {
 			e.Committed = change.Txn.CommitTime.UnixMicro()
 		}
 		if change.Relation != nil {
-			e.Outbox = change.Relation.OID
+			e.Outbox, e.Payload = change.Relation.OID, w.inserts.LastPayload()
 		}
 		b.Reset()
 		err := w.route(ctx, change, b)
@@ -435,6 +440,8 @@ func (c *Comparison) judge(e entry, verdict absent.Verdict) (send bool, _ Reason
 		return false, Emptied // nothing shows that this is another topic
 	case c.o.Cause == gapstate.CheckpointCopied && t.beginsAfter(e, slot{0, e.Partition}) && !c.o.State.WarnsOfDeletion(t.name):
 		return false, Unmirrored // its source may have removed it, by size for example
+	case wasDelivered && e.Payload == outbox.Placeholder:
+		return false, Unfilled
 	}
 	return true, none
 }
@@ -464,6 +471,9 @@ func (c *Comparison) count() error {
 		if send {
 			c.Absent[t.name]++
 			c.Late = c.Late || t.hasLater(e)
+		}
+		if send && e.Payload != outbox.Committed {
+			c.Empty++
 		}
 		if lacksFirst := send && !t.judged[e.Partition]; lacksFirst {
 			c.Gone = append(c.Gone, t.name)
