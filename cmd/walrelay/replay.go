@@ -207,6 +207,10 @@ func (a *app) replay(ctx context.Context, f replayFlags) error {
 	}
 	o.Logger.Info().Str("replay", o.ID).Int64("records", report.Records).Msg("replay done")
 	text := reportText(report)
+	if report.CurrentRows != "" {
+		text += "A repair or a snapshot has come after the start, so these records may have former values. " +
+			"If a consumer keeps rows, run afterwards: " + a.local.Complete(report.CurrentRows) + "\n"
+	}
 	if !o.DryRun {
 		text += fmt.Sprintf("Once consumers have read it, clean up: walrelay replay -c %s --clean %s\n",
 			quoting.Shell(a.configFile), o.ID)

@@ -64,9 +64,10 @@ type newTopics struct {
 	// bare lists the tables whose topics have never had a record. isBare means that this holds for all, and for messages.
 	bare   []snapshot.Published
 	isBare bool
-	// rewinds means that the connector goes back to the start of the retained WAL, which is at walBegins.
-	rewinds   bool
-	walBegins time.Time
+	// rewinds means that the connector goes back in the retained WAL, to rewindTo, which is at rewindTime.
+	rewinds    bool
+	rewindTo   checkpoint.Position
+	rewindTime time.Time
 }
 
 // isCopy reports whether the checkpoint was written to another topic.
@@ -316,18 +317,21 @@ func (s *session) tablesToPass() map[uint32]resend.Table {
 		}
 	}
 	for _, t := range s.topics.tables {
-		hasKey := t.Table(glob.Value(s.o.Router.Keys, t.String())).Key != nil
-		isRepaired := hasKey && s.o.Snapshot.ReadsTable(t.Schema, t.Name) && !policy.KeepsRows(s.o.Router.Skip)
+		isRepaired := s.hasKey(t) && s.o.Snapshot.ReadsTable(t.Schema, t.Name) && !policy.KeepsRows(s.o.Router.Skip)
 		tables[t.OID] = resend.Table{Topic: s.o.Router.TableTopic(t.Schema, t.Name), IsRepaired: isRepaired}
 	}
 	return tables
+}
+
+func (s *session) hasKey(t snapshot.Published) bool {
+	return t.Table(glob.Value(s.o.Router.Keys, t.String())).Key != nil
 }
 
 // delivered returns how far the connector has delivered at least. It confirms nothing else to its slot (invariant 1).
 // After a rewind, only what these topics have counts.
 func (s *session) delivered() checkpoint.Position {
 	if s.topics.rewinds {
-		return checkpoint.Beginning(s.Oldest)
+		return s.topics.rewindTo
 	}
 	confirmed := s.facts.Slot.ConfirmedFlush
 	if s.topics.isNew && confirmed > s.Live.Position.Next().CommitLSN {

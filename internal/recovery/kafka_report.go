@@ -135,13 +135,29 @@ func (s *session) deleteSteps() (lines []string) {
 	}
 	from := "LSN " + s.position().LSN.String()
 	if t.rewinds {
-		lines = append(lines, fmt.Sprintf("The connector goes back to the start of the retained WAL, and sends its changes "+
-			"again. Slot %s is replaced by a copy of the anchor slot.", s.o.Slot))
-		from = fmt.Sprintf("%s (%s)", formatTime(t.walBegins), from)
+		to := "the start of the retained WAL"
+		if t.rewindTo.LSN > s.Oldest {
+			to = "the last change of a column or table that was dropped or renamed since, and may have been hidden"
+		}
+		lines = append(lines, fmt.Sprintf("The connector goes back to %s. It sends the later changes again. "+
+			"Slot %s is replaced by a copy of the anchor slot.", to, s.o.Slot))
+		from = fmt.Sprintf("%s (%s)", formatTime(t.rewindTime), from)
 	}
-	if len(t.bare) > 0 {
+	var keyed, keyless []snapshot.Published
+	for _, table := range t.bare {
+		if s.hasKey(table) {
+			keyed = append(keyed, table)
+		} else {
+			keyless = append(keyless, table)
+		}
+	}
+	if len(keyed) > 0 {
 		lines = append(lines, fmt.Sprintf("The topics of these tables have no records, and get only the deletes from %s on: %s. "+
-			"A consumer that was further behind keeps deleted rows, and must rebuild its copy.", from, listOf(t.bare)))
+			"A consumer that was further behind keeps deleted rows, and must rebuild its copy.", from, listOf(keyed)))
+	}
+	if len(keyless) > 0 {
+		lines = append(lines, "These tables have no key, so their rows are sent again without earlier deletes, and every "+
+			"consumer must rebuild its copy: "+listOf(keyless)+".")
 	}
 	return lines
 }

@@ -41,8 +41,18 @@ func (s *session) planRewind(ctx context.Context) (err error) {
 	}
 	s.SelectPublications(s.Oldest)
 	isPublished := slices.Contains(s.Publications, s.o.Publications.Publication)
-	if t.rewinds = isPublished && s.Oldest < s.delivered().LSN; t.rewinds {
-		t.walBegins, err = s.OldestTime(ctx)
+	delivered := s.delivered()
+	if !isPublished || s.Oldest >= delivered.LSN {
+		return nil
+	}
+	o := resend.Options{WAL: &s.Reader, Client: s.kafka.Client, Delivered: delivered}
+	if t.rewindTo, err = resend.AfterFormerColumns(ctx, o); err != nil {
+		return err
+	}
+	t.rewinds, t.rewindTime = t.rewindTo.LSN < delivered.LSN, t.rewindTo.CommitTime
+	if t.rewindTime.IsZero() {
+		s.SelectPublications(s.Oldest)
+		t.rewindTime, err = s.OldestTime(ctx)
 	}
 	return err
 }

@@ -70,23 +70,24 @@ func (s *session) resolveRange(ctx context.Context) error {
 }
 
 // checkRepairs refuses a replay up to the present if a chosen table was repaired since its start. A repair is not in
-// the WAL, so the replay would end with the values that the repair has replaced.
-func (s *session) checkRepairs() error {
+// the WAL, so the replay would end with the values that the repair has replaced. For any other replay of such tables,
+// it returns Report.CurrentRows.
+func (s *session) checkRepairs() (command string, _ error) {
 	r := s.o.Range
-	if hasEnd := r.To > 0 || !r.ToTime.IsZero(); hasEnd || s.o.Resume {
-		return nil
-	}
 	tables := slices.DeleteFunc(memberstate.UndoneReads(s.Live.Members, max(s.from, r.From)), s.tables.omits)
 	if len(tables) == 0 {
-		return nil
+		return "", nil
 	}
-	command := advise.Resend(tables[0])
+	command = advise.Resend(tables[0])
 	for _, table := range tables[1:] {
 		command += " --table " + quoting.Shell(table)
 	}
-	return advise.With(&checkpoint.Refusal{
-		What: "a repair, as after a migration, has come after the start of the range for " + wording.List(tables, shownTables),
-		Risk: "a replay lacks the repair, so a consumer would go back to the values from before it",
+	if hasEnd := r.To > 0 || !r.ToTime.IsZero(); hasEnd || s.o.Resume {
+		return command, nil
+	}
+	return "", advise.With(&checkpoint.Refusal{
+		What: "a repair or a snapshot has come after the start of the range for " + wording.List(tables, shownTables),
+		Risk: "a replay lacks its rows, so after a migration a consumer would go back to the former values",
 	},
 		"for the current rows, run: "+problem.Run(command),
 		fmt.Sprintf("or, for the history, give the replay an end, such as --to-lsn %s", s.to))

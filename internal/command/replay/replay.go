@@ -152,10 +152,13 @@ func (s *session) run(ctx context.Context) (Report, error) {
 	if err := s.selectTables(ctx); err != nil {
 		return Report{}, err
 	}
-	if err := s.checkRepairs(); err != nil {
+	currentRows, err := s.checkRepairs()
+	if err != nil {
 		return Report{}, err
 	}
-	s.report = Report{ID: o.ID, From: s.from.String(), To: s.to.String(), DryRun: o.DryRun, Prefix: o.Prefix}
+	s.report = Report{
+		ID: o.ID, From: s.from.String(), To: s.to.String(), DryRun: o.DryRun, Prefix: o.Prefix, CurrentRows: currentRows,
+	}
 	if o.DryRun {
 		err = own.CheckTopic(ctx)
 	} else {

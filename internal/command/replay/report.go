@@ -22,6 +22,8 @@ type Report struct {
 	Topics       []TopicCount `json:"topics"`
 	// LastPosition is the header position of the last record. A consumer skips the live records up to it.
 	LastPosition string `json:"last_position,omitempty"`
+	// CurrentRows is the command that must follow if the replay may end with values that a repair has replaced.
+	CurrentRows string `json:"current_rows,omitempty"`
 }
 
 // TopicCount is the report for one topic. Records includes tombstones and dead letters.

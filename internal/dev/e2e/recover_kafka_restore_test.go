@@ -208,3 +208,34 @@ func TestARecoverySendsNoPlaceholderOfAnOutboxWhoseRowsChange(t *testing.T) {
 		t.Errorf("no warning names the event whose row is deleted: %s", losses)
 	}
 }
+
+// The file may forget a hidden column once it is dropped, so only the lost checkpoint knew it.
+func TestTheRewindOnAnEmptyClusterBeginsAfterADroppedColumn(t *testing.T) {
+	t.Parallel()
+	c := &lostKafka{scenario: newScenario(t)}
+	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, wage text); INSERT INTO t VALUES (1), (2);
+		CREATE TABLE bag (n int); ALTER TABLE bag REPLICA IDENTITY FULL`)
+	c.set(yamlMap{"topics": yamlMap{"partitions": 1}, "snapshot": yamlMap{"mode": "initial"}})
+	c.ruleForT(yamlMap{"exclude": []string{"wage"}})
+	c.catchUp()
+	c.renewAnchor()
+	c.pg.Exec("INSERT INTO t VALUES (3, 'hidden')")
+	c.pg.Exec("ALTER TABLE t DROP wage")
+	c.pg.Exec("DELETE FROM t WHERE id = 1")
+	c.catchUp()
+	delete(c.config["source"].(yamlMap), "columns")
+	c.set(nil)
+	c.catchUp()
+	c.waitSlotReleased()
+	c.deleteTopic(c.topicOf("t"))
+	c.deleteTopic(c.checkpointTopic())
+	c.expectOutput("recover --accept-kafka --yes", 0, "dropped or renamed since", "every consumer must rebuild its copy: public.bag")
+	c.awaitEqual()
+	var ops string
+	for _, r := range c.kafka.Committed(t, c.topicOf("t")) {
+		ops += string(fold.Member(r.Value, `"op"`))
+	}
+	if ops != `"d""r""r"` {
+		t.Errorf("the topic has the operations %s, want the delete and two rows, but not the insert with the hidden value", ops)
+	}
+}

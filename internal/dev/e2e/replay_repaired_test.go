@@ -33,7 +33,8 @@ func TestAReplayWithoutAnEndDoesNotCrossARepair(t *testing.T) {
 	}
 	refunds := s.Kafka.Committed(t, s.Name+".public.refunds")
 	s.command(0, replay+" --table refunds", "last position is "+string(fold.Header(refunds[2], "position")))
-	s.command(0, replay+" "+regexp.MustCompile(`--to-lsn \S+`).FindString(refused), "would deliver 3 records")
+	s.command(0, replay+" "+regexp.MustCompile(`--to-lsn \S+`).FindString(refused), "would deliver 3 records",
+		"run afterwards: walrelay snapshot")
 	advised := regexp.MustCompile(`walrelay (snapshot) -c \S+( --table .*)`).FindStringSubmatch(refused)
 	if advised == nil {
 		t.Fatalf("no snapshot is advised:\n%s", refused)
