@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/tablestate"
@@ -113,8 +114,15 @@ func (g *Coordinator) RecordIfDropped(c *replication.Change, b *router.Batch) {
 	b.CountSetAside(g.o.Topic(rel.Schema, rel.Name).Name)
 }
 
-// RefuseDropped returns a refusal if a selected table lacks changes that were dropped, or an outbox lacks events.
+// RefuseDropped returns a refusal if a selected table lacks changes that were dropped, or an outbox lacks events. So it
+// does if a rename has stopped a table.
 func (g *Coordinator) RefuseDropped() error {
+	if g.o.Lineage != nil {
+		if stopped := g.o.Lineage.StoppedByRename(); len(stopped) > 0 {
+			p := survey.RenameProblem(stopped[0])
+			return &checkpoint.Refusal{What: p.Text, Remedy: p.Remedy}
+		}
+	}
 	var names []string
 	for _, t := range g.schedule.Published {
 		names = append(names, t.String())

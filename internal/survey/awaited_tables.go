@@ -2,6 +2,7 @@ package survey
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -12,7 +13,7 @@ import (
 
 // This file keeps a table published that an administrator has added for a newer file, as the script of check --fix
 // does. The role could not add it again. The stream drops its changes until a file selects it. A table that a
-// rename has stopped stays too, so that it can be renamed back.
+// rename has stopped stays too, so that it can be renamed back, and so does one that the role cannot remove.
 //
 // A table that the connector has stopped selecting must leave the publication. The two cases differ in the table's row
 // in pg_publication_rel, which is a new one each time that the table is added.
@@ -63,7 +64,13 @@ func (s *Surveyor) keepAwaited(
 			continue
 		}
 		renamed := s.lineage.IsStoppedByRename(t.OID) && !s.lineage.IsOrWasOutbox(t.OID)
-		if !renamed && !s.isAwaited(v, t, publication) {
+		stays := renamed || s.isAwaited(v, t, publication)
+		if !stays && !s.selects(t.Schema, t.Name) {
+			if stays, err = isOutOfReach(ctx, v.in.Conn, t); err != nil {
+				return nil, err
+			}
+		}
+		if !stays {
 			continue
 		}
 		safe, err := s.allowsWrites(ctx, v, t, publication)
@@ -89,6 +96,17 @@ func (s *Surveyor) isAwaited(v *Result, t replication.Table, publication string)
 	// ATTACH PARTITION: a published root would take over the changes of a partition that is captured by its own name.
 	isBelow := func(r replication.OtherRelation) bool { return r.Root == t.String() }
 	return !slices.ContainsFunc(v.attached.list, isBelow)
+}
+
+// isOutOfReach reports whether the role cannot name a table in ALTER PUBLICATION, as after SET SCHEMA archive.
+func isOutOfReach(ctx context.Context, conn *replication.Conn, t replication.Table) (is bool, err error) {
+	err = conn.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM pg_catalog.pg_class
+                WHERE oid = $1 AND NOT pg_catalog.has_schema_privilege(relnamespace, 'USAGE'))`, t.OID).Scan(&is)
+	if err != nil {
+		return false, fmt.Errorf("look up the rights on the schema of %s: %w", t, err)
+	}
+	return is, nil
 }
 
 // allowsWrites reports whether the application's UPDATE and DELETE work on a table as it is published.

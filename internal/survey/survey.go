@@ -295,10 +295,7 @@ func (s *Surveyor) findMissingOutboxes(v *Result) {
 		case !s.everCaptured(v.in.Checkpoint, name):
 			v.unknownOutboxes = append(v.unknownOutboxes, name)
 		case !v.isSetAside(name):
-			v.SetAside = append(v.SetAside, SetAside{
-				Table: name, Captured: true, Reason: "this outbox table was dropped",
-				Remedy: "create it again, or remove its entry under outbox",
-			})
+			v.SetAside = append(v.SetAside, s.missingOutbox(name))
 		}
 	}
 }

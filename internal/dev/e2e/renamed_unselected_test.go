@@ -52,3 +52,22 @@ func TestARenameThatStopsATableFailsTheStatusUntilItIsAnswered(t *testing.T) {
 	s.awaitPublished("sales", false)
 	s.shows("public.sales", false)
 }
+
+func TestATableThatIsArchivedOutOfTheRolesReachStopsNoOther(t *testing.T) {
+	t.Parallel()
+	s := startTableShop(t)
+	both := s.file("tables: [public.orders, public.refunds]")
+	s.SetUp(both)
+	s.hangUp(both, logmsg.Reloaded)
+	s.awaitRecords("refunds", 1)
+	s.running.Kill()
+	s.config = both
+	s.SQL("CREATE SCHEMA archive; ALTER TABLE orders SET SCHEMA archive; INSERT INTO refunds VALUES (2)")
+	s.command(4, "run --until-caught-up", `add "!archive.orders" to source.tables`)
+	s.awaitRecords("refunds", 2)
+
+	s.config = strings.Replace(both, "public.orders", `"!archive.orders"`, 1)
+	s.SQL("INSERT INTO refunds VALUES (3)")
+	s.command(0, "run --until-caught-up")
+	s.awaitRecords("refunds", 3)
+}

@@ -12,8 +12,8 @@ const (
 	orAcceptTopic = "; or accept the topic with: ${dismiss}"
 	thenDismiss   = "; then end this warning with: ${dismiss}"
 	newTopic      = "give the table another topic under topics.overrides"
-	wholeRows     = "remove the cause (docs/runbook.md#rows-that-are-not-whole), such as a low max.message.bytes, " +
-		"and run: ${resend}"
+	wholeRows     = "remove the cause (docs/runbook.md#rows-that-are-not-whole), such as a low max.message.bytes " +
+		"or a value that the schema cannot express, and run: ${resend}"
 	sendSkipped = "send them with: ${verify-repair}; if none is missing, run: ${dismiss}"
 )
 
