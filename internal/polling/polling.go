@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -48,6 +49,7 @@ type Poller struct {
 	reached    *connector.Reached
 	logged     map[string]bool // keys of the messages that are logged only once
 	topics     *topicMemory
+	rivals     ownership.Running
 
 	events    atomic.Pointer[kafka.EventTopics] // of the latest session, or nil
 	mappings  atomic.Pointer[mapping.Book]      // likewise

@@ -121,6 +121,7 @@ func (s *session) open(ctx context.Context) (err error) {
 	if s.sender, err = ownership.NewSender(ctx, o.Spec, s.conn, s.admin, true); err != nil {
 		return err
 	}
+	s.sender.Running = &s.p.rivals
 	if err := s.inspectMapped(ctx, k.Store); err != nil {
 		return err
 	}

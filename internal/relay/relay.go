@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
@@ -59,6 +60,7 @@ type startMemory struct {
 	skips             waiting.Skips
 	acls              waiting.ACLs
 	mappings          outboxMappings
+	rivals            ownership.Running
 	// restartMove holds the slot after a backlog, while the next session inspects the tables.
 	restartMove sync.WaitGroup
 }

@@ -100,6 +100,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	if s.sender, err = ownership.NewSender(ctx, s.o.Spec, s.conn, s.admin, false); err != nil {
 		return err
 	}
+	s.sender.Running = &s.memory.rivals
 	if err := s.sender.Begin(ctx, s.conn, s.facts.Checkpoint); err != nil {
 		return err
 	}

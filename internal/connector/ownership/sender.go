@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -41,15 +40,15 @@ type Sender struct {
 
 	problems []problem.Problem
 	lookedAt time.Time
-	// running has the rivals that were last seen to run, or is nil if there were none.
-	running atomic.Pointer[[]rival]
+	// Running may be replaced before Begin, by one that outlasts the session.
+	Running *Running
 }
 
 // NewSender reads what Kafka shows about the other senders. It asks nothing for a connector without outboxes.
 func NewSender(
 	ctx context.Context, spec connector.Spec, conn *replication.Conn, cl *kafka.Client, polls bool,
 ) (*Sender, error) {
-	s := &Sender{spec: spec, polls: polls, checkpoints: map[string]checkpoint.Checkpoint{}}
+	s := &Sender{spec: spec, polls: polls, checkpoints: map[string]checkpoint.Checkpoint{}, Running: &Running{}}
 	if len(spec.Router.Outbox) == 0 {
 		return s, nil
 	}
@@ -142,7 +141,7 @@ func (s *Sender) Problems(ctx context.Context, conn *replication.Conn) ([]proble
 // Hold returns why the events of an entry must wait, or nil. They do while another connector runs that sends them too,
 // as Begin or Problems has last found. Any goroutine may call it.
 func (s *Sender) Hold(entry *outbox.Options) *extras.Hold {
-	running := s.running.Load()
+	running := s.Running.list.Load()
 	if running == nil {
 		return nil
 	}
@@ -194,11 +193,7 @@ func (s *Sender) rivals(ctx context.Context, conn *replication.Conn) (list []riv
 			}
 		}
 	}
-	if running == nil {
-		s.running.Store(nil)
-	} else {
-		s.running.Store(&running)
-	}
+	s.Running.update(running, time.Now())
 	return list, nil
 }
 
