@@ -268,38 +268,26 @@ func DecodingFailed(err error) bool {
 	return CauseOf(err).endsDecoding()
 }
 
-// DecodingError adds the position to an error for which DecodingFailed is true. It contains no row data.
-type DecodingError struct {
-	Slot      string
-	Confirmed checkpoint.LSN // where the stream would resume
-	// Txn is the source transaction that cannot be decoded. It is zero if the stream ended before its BEGIN.
-	Txn Transaction
-	Err error
-}
-
-// Error describes the position, the risk and the remedy.
-func (e *DecodingError) Error() string {
-	where, skipTo := "", "L, an LSN after that transaction's commit (pg_current_wal_lsn() works, "+
-		"but skips everything committed so far)"
-	if pgErr, ok := errors.AsType[*pgconn.PgError](e.Err); ok {
+// DecodingError adds the position, the risk and the remedy to an error for which DecodingFailed is true. It contains no
+// row data. confirmed is where the stream would resume. txn is zero if the stream ended before its BEGIN.
+func DecodingError(slot string, confirmed checkpoint.LSN, txn Transaction, err error) error {
+	where, inTxn, skipTo := "", "", "L"
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok {
 		where = " (" + pgErr.Where + ")"
 	}
-	txn := ""
-	if e.Txn.CommitLSN != 0 {
-		txn = fmt.Sprintf(", in transaction %d with commit LSN %s", uint32(e.Txn.XID), e.Txn.CommitLSN)
-		// A stream that starts inside a commit record skips that transaction.
-		skipTo = (e.Txn.CommitLSN + 1).String()
+	skip := "or stop walrelay, and skip that transaction permanently"
+	if txn.CommitLSN != 0 {
+		inTxn = fmt.Sprintf(", in transaction %d with commit LSN %s", uint32(txn.XID), txn.CommitLSN)
+		skipTo = (txn.CommitLSN + 1).String() // a stream that starts inside a commit record skips that transaction
+	} else {
+		skip += ", with an LSN L after its commit (pg_current_wal_lsn() works, but skips everything committed so far)"
 	}
-	return fmt.Sprintf("PostgreSQL cannot decode a change of slot %s after %s%s: %v%s; "+
-		"at risk: nothing committed after it is delivered, and the WAL from there is kept; "+
-		"to resolve: fix the error reported in the server's log, or skip that transaction permanently: "+
-		"stop walrelay, then walrelay checkpoint set -c FILE --lsn %s; "+
-		"walrelay snapshot -c FILE --table T reads the current rows",
-		e.Slot, e.Confirmed, txn, e.Err, where, skipTo)
+	err = fmt.Errorf("PostgreSQL cannot decode a change of slot %s after %s%s: %w%s; "+
+		"at risk: nothing committed after it is delivered, and the WAL from there is kept", slot, confirmed, inTxn, err, where)
+	return advise.Wrap(err, "fix the error reported in the server's log",
+		skip+": "+problem.Run("walrelay checkpoint set -c FILE --lsn "+skipTo),
+		"then send the current rows with: "+problem.Run(advise.Resend("T")))
 }
-
-// Unwrap returns the server's error.
-func (e *DecodingError) Unwrap() error { return e.Err }
 
 // IsShutdown reports whether the server rejected or terminated a connection because it is shutting down.
 func IsShutdown(err error) bool {

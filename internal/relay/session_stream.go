@@ -224,7 +224,7 @@ func (s *session) explainStreamError(err error) error {
 		if !open {
 			txn = replication.Transaction{}
 		}
-		return &replication.DecodingError{Slot: s.o.Slot, Confirmed: s.stream.Confirmed(), Txn: txn, Err: err}
+		return replication.DecodingError(s.o.Slot, s.stream.Confirmed(), txn, err)
 	}
 	return err
 }

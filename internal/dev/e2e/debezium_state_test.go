@@ -60,7 +60,7 @@ func TestDebeziumKeysSurviveDDL(t *testing.T) {
 	c.kafka.WaitCommitted(t, c.name+".public.unindexed", 4) // read, update, truncate, read: it has no key any more
 	c.pg.Exec("INSERT INTO unindexed VALUES (1, 2); INSERT INTO nullable VALUES (1, NULL)")
 	c.waitConfirmed(c.walEnd())
-	replayed := c.mustReplay("--from-lsn", begin).Prefix
+	replayed := c.mustReplay("--from-lsn", begin, "--to-lsn", c.confirmed().String()).Prefix
 	for _, table := range tables {
 		live := c.kafka.WaitCommitted(t, c.name+".public."+table.name, 2)
 		again := c.kafka.WaitCommitted(t, replayed+".public."+table.name, 1)
