@@ -22,7 +22,7 @@ const IncompatibleSchema = "prepare the consumers, then relax the subject's comp
 // RefillGrownTopic is the remedy for a table whose topic has got more partitions. Reading the table into the same topic
 // is none: its old rows would stay in their former partitions, even those that were erased since.
 const RefillGrownTopic = "let the consumers catch up, stop walrelay, set partitions for this topic in the file, delete " +
-	"the topic, and start walrelay, which fills it again"
+	"the topic, and start walrelay, which fills it again, or names the command for that if its snapshots are off"
 
 // ReplayOutbox returns the command that sends the rows of an outbox as events: those that meet an SQL condition, or all
 // if where is empty. In place, it sends only what the live topics lack; otherwise it writes to replay topics. The

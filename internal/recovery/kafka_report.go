@@ -73,6 +73,10 @@ func (s *session) eventSteps() (lines []string) {
 	for _, why := range slices.Sorted(maps.Keys(events.Withheld)) {
 		lines = append(lines, fmt.Sprintf("%d events are not sent, because they %s.", events.Withheld[why], why))
 	}
+	if s.topics.running && len(events.Unused) > 0 {
+		lines = append(lines, "To give "+wording.List(events.Unused, shownTables)+" the older rows too, and in order, "+
+			"answer no, stop the connector, and repeat the command.")
+	}
 	if events.Empty > 0 {
 		lines = append(lines, fmt.Sprintf("%d of the sent events have an empty payload, and their rows are deleted. If the "+
 			"application has filled that payload after the insert, the WAL does not have it.", events.Empty))

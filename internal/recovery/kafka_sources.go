@@ -45,7 +45,7 @@ func (s *session) sourceOf(table snapshot.Published, state gapstate.State) resen
 	switch {
 	case slices.Contains(state.BeganEmpty, table.OID):
 	case !s.o.Snapshot.ReadsOutbox(name):
-		since = append(since, began)
+		source.Began, since = began, append(since, began)
 	case glob.Value(s.o.Snapshot.Outbox, name) != plan.BacklogAll:
 		source.MarkedSince = began
 	}

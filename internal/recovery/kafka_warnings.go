@@ -148,8 +148,12 @@ func (s *session) outboxWarning(table snapshot.Published, gone []string) (w gaps
 		if isUnlimited || s.patternOf(table).IsFixed() {
 			topics = nil
 		}
+		where := own.Recent
+		if isUnlimited {
+			where = ""
+		}
 		w.Remedy = "if consumers need them, and the outbox still has their rows, send those that the topics lack"
-		w.Command = advise.ReplayOutbox(name, "", true, topics...)
+		w.Command = advise.ReplayOutbox(name, where, true, topics...)
 	}
 	return w, len(texts) > 0
 }

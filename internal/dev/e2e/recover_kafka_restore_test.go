@@ -239,3 +239,33 @@ func TestTheRewindOnAnEmptyClusterBeginsAfterADroppedColumn(t *testing.T) {
 		t.Errorf("the topic has the operations %s, want the delete and two rows, but not the insert with the hidden value", ops)
 	}
 }
+
+func TestThePrintedReplayLeavesOutExpiredAndSkippedRows(t *testing.T) {
+	t.Parallel()
+	c := &lostKafka{scenario: newScenario(t)}
+	c.events = c.name + ".events"
+	c.pg.Exec(`CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_id text NOT NULL, payload jsonb NOT NULL,
+		event_type text NOT NULL DEFAULT 'paid', created_at timestamptz DEFAULT now());
+		INSERT INTO outbox (aggregate_id, payload) VALUES ('a', '-1')`)
+	c.set(yamlMap{
+		"admin": yamlMap{"listen": "127.0.0.1:0"}, "topics": yamlMap{"partitions": 1}, "snapshot": yamlMap{"mode": "initial"},
+		"outbox": []any{yamlMap{"table": "public.outbox", "topic": c.events, "after": "keep", "snapshot": "none"}},
+	})
+	c.catchUp()
+	c.pg.Exec("INSERT INTO outbox (aggregate_id, payload, created_at) VALUES ('a', '0', now() - interval '300 days'), ('a', '2', NULL)")
+	c.deliver(1)
+	c.renewAnchor()
+	c.deleteTopic(c.events)
+	r := c.accept(1)
+	_, where, found := strings.Cut(strings.Join(r.Losses, "\n"), " --where ")
+	if !found {
+		t.Fatalf("the printed replay has no condition: %v", r.Losses)
+	}
+	where = strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(where, "'"), "' --in-place"), `'\''`, "'")
+	c.start()
+	if code, out, stderr := c.command("outbox", "replay", "--table", "outbox", "--where", where, "--in-place", "--yes"); code != 0 {
+		t.Fatalf("exit code %d:\n%s%s", code, out, stderr)
+	}
+	c.wantEvents(1, 2)
+	c.stop()
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -38,6 +39,8 @@ type Source struct {
 	Restores bool
 	// Since is the time before which a row may have been left unsent on purpose, or have gone to another topic.
 	Since time.Time
+	// Began is the part of Since before which no row was sent at all, or zero.
+	Began time.Time
 	// MarkedSince is the time before which a mark is that of a former relay, so that its row was never sent.
 	MarkedSince time.Time
 }
@@ -139,10 +142,51 @@ func (s *scan) read(ctx context.Context) (err error) {
 		marked, _ := outbox.ParseTime(string(facts[1].Text))
 		return s.add(ctx, values, s.filled.Trusted(at), marked, string(facts[2].Text) == "t")
 	})
-	if err == nil {
-		s.found.IsRead = true
+	if err != nil {
+		return err
 	}
+	s.found.IsRead = true
+	s.found.Recent, err = s.recentSQL(ctx, &table, created)
 	return err
+}
+
+// recentSQL returns Outbox.Recent. A row without a time, and a pending one, may be of any age.
+func (s *scan) recentSQL(ctx context.Context, table *outbox.Table, created string) (string, error) {
+	if table.Created == "" {
+		return "", nil
+	}
+	var kept []time.Time
+	spec := s.o.WAL.Spec.Topics.ForEvents(s.walk.router.OutboxEntry(s.rows.Relation))
+	for topic := range s.found.Topics {
+		if s.o.IsIntact(topic) || s.o.State.WasGivenUp(topic) {
+			continue
+		}
+		since, err := s.walk.topics.KeptSince(ctx, topic, spec)
+		if err != nil {
+			return "", err
+		}
+		kept = append(kept, since)
+	}
+	since := s.Began
+	if len(kept) > 0 {
+		since = slices.MaxFunc([]time.Time{since, slices.MinFunc(kept, time.Time.Compare)}, time.Time.Compare)
+	}
+	var conditions []string
+	if !since.IsZero() {
+		recent := notBeforeSQL(created, since)
+		if table.After != outbox.Keep && table.Pending != "" && s.Began.IsZero() {
+			recent = "(" + recent + " OR " + table.Pending + ")"
+		}
+		conditions = append(conditions, recent)
+	}
+	if table.Mark != "" && !s.MarkedSince.IsZero() {
+		conditions = append(conditions, notBeforeSQL(markedSQL(table, created), s.MarkedSince))
+	}
+	return strings.Join(conditions, " AND "), nil
+}
+
+func notBeforeSQL(expression string, t time.Time) string {
+	return fmt.Sprintf("(%s < '%s') IS NOT TRUE", expression, t.UTC().Format(time.RFC3339Nano))
 }
 
 // markedSQL selects the earliest time at which a row can have been marked, or NULL if it has no mark.

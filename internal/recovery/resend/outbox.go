@@ -11,6 +11,8 @@ type Outbox struct {
 	Withheld map[Reason]int64
 	// Lacking has the topics of its withheld events and rows that an operator may want to send, and of its pending rows.
 	Lacking map[string]bool
+	// Recent is the SQL condition for the rows that its lost topics may have had. It is empty if nothing rules a row out.
+	Recent string
 
 	relation     *replication.Relation // nil unless it is a Source
 	hasUniqueIDs bool

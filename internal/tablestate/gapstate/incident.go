@@ -68,8 +68,12 @@ func withIncident(list []Incident, i Incident) (_ []Incident, changed bool) {
 		}
 	}
 	if alike >= maxAlike && !slices.ContainsFunc(list, i.repeats) {
+		remedy := "find them in the log"
+		if len(i.KeyPartitions) > 0 {
+			remedy += "; a dismissal without a table moves the keys of all such topics, so for each: " + i.Remedy
+		}
 		i = Incident{
-			ID: i.ID, Text: "more tables or topics have the warning " + string(i.ID), Remedy: "find them in the log",
+			ID: i.ID, Text: "more tables or topics have the warning " + string(i.ID), Remedy: remedy,
 			KeyPartitions: i.KeyPartitions,
 		}
 	}
@@ -82,7 +86,7 @@ func withIncident(list []Incident, i Incident) (_ []Incident, changed bool) {
 		maps.Copy(counts, list[at].KeyPartitions)
 		maps.Copy(counts, i.KeyPartitions)
 		list, changed = slices.Clone(list), true
-		list[at].KeyPartitions = counts
+		list[at].KeyPartitions, list[at].Remedy = counts, i.Remedy // the dismissal moves keys from now on
 	}
 	texts := list[at].Texts()
 	if slices.Contains(texts, i.Text) || len(list[at].Later) > maxLater {

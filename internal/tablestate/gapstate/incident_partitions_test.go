@@ -1,0 +1,22 @@
+package gapstate
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestEachWarningWhoseDismissalMovesKeysSaysHowToPrepare(t *testing.T) {
+	s := State{Incidents: []Incident{{ID: "partitions-added", Table: "t0", Text: "stored", Remedy: "only dismiss"}}}
+	for n := range maxAlike + 2 {
+		topic := fmt.Sprint("t", n)
+		s.Add(Incident{
+			ID: "partitions-added", Table: topic, Text: "grown", Remedy: "stop first", KeyPartitions: map[string]int32{topic: 12},
+		})
+	}
+	for _, i := range s.Incidents {
+		if !strings.HasSuffix(i.Remedy, "stop first") {
+			t.Errorf("the remedy for %q is %q", i.Table, i.Remedy)
+		}
+	}
+}
