@@ -12,12 +12,6 @@ import (
 
 const catchUpCommand = "walrelay run -c c.yaml --until-caught-up"
 
-// advisingMessage matches a message in which the log has replaced FILE by a path.
-func advisingMessage(text string) harness.Match {
-	before, _, _ := strings.Cut(text, "FILE")
-	return harness.Message(before + "/")
-}
-
 // startOnCall runs a connector with the README's role. It has the printed ACLs, but none on a line with one of without.
 func startOnCall(t *testing.T, without ...string) *newUser {
 	u := startNewUser(t)

@@ -285,7 +285,7 @@ func TestPollingCleansRowsAndReportsALeftoverSlot(t *testing.T) {
 	// dropped.
 	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
 	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}}).launch()
-	c.proc.WaitLog(longTimeout, advisingMessage(logmsg.PollingLeftoverSlot))
+	c.proc.WaitLog(longTimeout, harness.Message(logmsg.PollingLeftoverSlot))
 	waitRisks(t, c.proc, []string{"polling-beside-slot:"})
 	c.stop()
 	if code, out, said := c.command("slot", "show"); code != 0 || !strings.Contains(out, "walrelay_"+c.name) {

@@ -49,7 +49,7 @@ func TestRunFromLSNDeliversAgainOnceHoweverOftenItIsStarted(t *testing.T) {
 	const done = logmsg.RewindAlreadyDone
 	for range 2 {
 		p := c.runFrom(back)
-		p.WaitLog(harness.DefaultTimeout, advisingMessage(done))
+		p.WaitLog(harness.DefaultTimeout, harness.Message(done))
 		c.waitStreaming()
 		c.waitDelivered()
 		p.Kill()

@@ -183,7 +183,7 @@ func comparedProse(n ast.Node) ast.Expr {
 	}
 	name, args := nameAndArguments(n)
 	switch {
-	case len(args) == 1 && slices.Contains([]string{"Message", "Text", "exactMessage", "advisingMessage", "logged"}, name):
+	case len(args) == 1 && slices.Contains([]string{"Message", "Text", "exactMessage", "logged"}, name):
 		return args[0]
 	case len(args) == 1 && name == "mentions" && strings.Contains(literalOf(args[0]), " "):
 		return args[0]
