@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
@@ -16,14 +17,16 @@ import (
 )
 
 // newLogger builds the root logger, from which the component loggers are derived.
-func newLogger(c config.Config, stderr io.Writer) (zerolog.Logger, error) {
-	log, settings, err := newReloadableLogger(c, stderr)
+func newLogger(c config.Config, local advise.Local, stderr io.Writer) (zerolog.Logger, error) {
+	log, settings, err := newReloadableLogger(c, local, stderr)
 	return log.Level(zerolog.Level(settings.level.Load())), err
 }
 
 // newReloadableLogger is newLogger with settings that can change for all derived loggers. The writers in also get each
 // line as JSON, with secrets not masked.
-func newReloadableLogger(c config.Config, stderr io.Writer, also ...io.Writer) (zerolog.Logger, *logSettings, error) {
+func newReloadableLogger(
+	c config.Config, local advise.Local, stderr io.Writer, also ...io.Writer,
+) (zerolog.Logger, *logSettings, error) {
 	s := &logSettings{to: unescaped(stderr)}
 	s.addSecrets(c)
 	var w io.Writer = s
@@ -32,7 +35,7 @@ func newReloadableLogger(c config.Config, stderr io.Writer, also ...io.Writer) (
 			Out: w, NoColor: !isTerminal(stderr), TimeFormat: time.DateTime, FormatPrepare: escapeMessage,
 		}
 	}
-	w = zerolog.MultiLevelWriter(append(also, w)...)
+	w = zerolog.MultiLevelWriter(append(also, hintWriter{w, local})...)
 	zerolog.DurationFieldUnit = time.Second // the fields are named …_seconds
 	return zerolog.New(w).Sample(s).With().Timestamp().Logger(), s, s.setLevel(c.Log.Level)
 }
@@ -82,7 +85,7 @@ func (s *logSettings) Write(p []byte) (int, error) {
 
 // loggedSpec is wiring.Spec for a command that logs to stderr.
 func (a *app) loggedSpec(c config.Config) (connector.Spec, zerolog.Logger, error) {
-	log, err := newLogger(c, a.stderr)
+	log, err := newLogger(c, a.local, a.stderr)
 	if err != nil {
 		return connector.Spec{}, log, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -135,7 +136,7 @@ func TestLogLinesHaveNoSecrets(t *testing.T) {
 	for format, want := range map[string]string{config.LogJSON: `"error":"cannot parse postgres://u:***@h"`, config.LogConsole: "cannot parse postgres://u:***@h"} {
 		c.Log.Format = format
 		var out bytes.Buffer
-		log, err := newLogger(c, &out)
+		log, err := newLogger(c, advise.Local{}, &out)
 		if err != nil {
 			t.Fatal(err)
 		}

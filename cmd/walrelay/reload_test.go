@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/config"
@@ -28,7 +29,7 @@ func TestAReloadThatFailsToStartIsUndone(t *testing.T) {
 	running, file := config.Default(), config.Default()
 	file.Log.Level, file.Kafka.SASL.Password = "debug", config.NewSecret(secret)
 	var out bytes.Buffer
-	log, logs, err := newReloadableLogger(running, &out)
+	log, logs, err := newReloadableLogger(running, advise.Local{}, &out)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +72,7 @@ func TestAReloadAppliesTheSnapshotsPriority(t *testing.T) {
 	running.Source.DSN = config.NewDSN("postgres://nowhere..invalid/shop")
 	running.Kafka.Brokers = []string{"nowhere..invalid:9092"}
 	file := running
-	log, logs, err := newReloadableLogger(running, io.Discard)
+	log, logs, err := newReloadableLogger(running, advise.Local{}, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +112,7 @@ func TestTheStatusWarnsUntilTheFileIsInEffect(t *testing.T) {
 	running.Kafka.SASL.Password = config.NewSecret("a-password")
 	renamed := running
 	renamed.Name = "other"
-	log, logs, err := newReloadableLogger(running, io.Discard)
+	log, logs, err := newReloadableLogger(running, advise.Local{}, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +149,7 @@ func TestTheStatusFailsWhileTheFileIsNotInEffect(t *testing.T) {
 		return config.Parse([]byte(text), func(string) (string, bool) { return "", false }, nil)
 	}
 	running, err := parse(start)
-	log, logs, logErr := newReloadableLogger(running, io.Discard)
+	log, logs, logErr := newReloadableLogger(running, advise.Local{}, io.Discard)
 	if err := errors.Join(err, logErr); err != nil {
 		t.Fatal(err)
 	}

@@ -75,7 +75,7 @@ func (a *app) run(ctx context.Context, f runFlags) error {
 		return err
 	}
 	watch := observers{configFile: a.configFile}
-	log, logs, err := newReloadableLogger(c, a.stderr, &watch.events)
+	log, logs, err := newReloadableLogger(c, a.local, a.stderr, &watch.events)
 	if err != nil {
 		return err
 	}

@@ -57,6 +57,9 @@ func (c *outboxes) checkWithoutKafka(ctx context.Context, oids []uint32) Report 
 	return slices.DeleteFunc(c.found, func(f Finding) bool { return f.Status == OK })
 }
 
+// idOutboxUnreadable is the finding of every outbox before the script's first grant.
+const idOutboxUnreadable problem.ID = "lost-slot-outbox-unreadable"
+
 // addUnreadable says that a recovery would be refused. If the role may select, row-level security is the reason.
 func (c *outboxes) addUnreadable(rel *replication.Relation, role, grantee string, maySelect bool) {
 	if c.o.Polling {
@@ -69,7 +72,7 @@ func (c *outboxes) addUnreadable(rel *replication.Relation, role, grantee string
 	}
 	name := rel.Schema + "." + rel.Name
 	c.addOutboxRisk(name, lostSlotRisk{
-		"lost-slot-outbox-unreadable", "could not be recovered, because role " + role + " cannot read all its rows",
+		idOutboxUnreadable, "could not be recovered, because role " + role + " cannot read all its rows",
 		"run " + remedy,
 	})
 	// init runs before the first grant, and the columns alone show this risk. The start reports columns that do not fit.

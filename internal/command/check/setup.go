@@ -90,7 +90,7 @@ func (r Report) Unexpected() (found Report) {
 		if f.Area == areaKafka {
 			scriptFollows = steps.Kafka
 		}
-		expected := f.isSetUp() || f.ID == idWaysOffer
+		expected := f.isSetUp() || f.ID == idWaysOffer || f.ID == idOutboxUnreadable
 		provided := expected && scriptFollows
 		if f.Status == OK || provided {
 			continue

@@ -192,7 +192,7 @@ func TestOutboxTablesThatChangeUnderTheirMarks(t *testing.T) {
 
 	// A table that is gone has no rows to be marked, and holds nothing back.
 	c.stop()
-	c.pg.Exec("INSERT INTO other (event_id, event_type, payload) SELECT gen_random_uuid(), '" + c.name + "', '{}' FROM generate_series(1, 3)")
+	c.pg.Exec("INSERT INTO other (event_id, event_type, payload) SELECT gen_random_uuid(), '" + c.name + "', '[1]' FROM generate_series(1, 3)")
 	app := c.session()
 	c.exec(app, "BEGIN; LOCK TABLE other")
 	c.start()

@@ -191,9 +191,10 @@ func TestAPlainTableThatBecomesAnOutboxSendsEachEventOnce(t *testing.T) {
 	}
 }
 
-func TestACompactedEventTopicCausesAWarning(t *testing.T) {
+func TestACompactedEventTopicCausesAWarningIfEventsDoNotWait(t *testing.T) {
 	t.Parallel()
-	c := newMarkingScenario(t, outboxSchema, nil).set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}})
+	c := newMarkingScenario(t, outboxSchema, nil)
+	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}, "dead-letter": yamlMap{"events": "on-error"}})
 	c.kafka.CreateTopic(t, c.eventTopic(), 1)
 	c.alterTopic(c.eventTopic(), "cleanup.policy", "compact")
 	if _, out, stderr := c.command("check"); !strings.Contains(out, "topic "+c.eventTopic()+" is compacted") {

@@ -1,6 +1,7 @@
 package resend
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -208,7 +209,8 @@ func (s *scan) add(ctx context.Context, values replication.Tuple, created, marke
 	} else if err != nil {
 		return err
 	}
-	row, id := olderRow{Outbox: s.found.relation.OID, Topic: event.Topic, IsPending: isPending, Values: values}, string(event.ID)
+	row := olderRow{Outbox: s.found.relation.OID, Topic: event.Topic, IsPending: isPending, Values: values}
+	id := bytes.Clone(event.ID) // routing reuses the event's bytes
 	s.found.Topics[row.Topic] = true
 	if !s.Restores {
 		return nil
@@ -227,7 +229,7 @@ func (s *scan) add(ctx context.Context, values replication.Tuple, created, marke
 		}
 	}
 	switch {
-	case s.letters[id]:
+	case s.letters[string(id)]:
 		row.Withheld = Letter
 	case isOld:
 		row.Withheld = Overdue
