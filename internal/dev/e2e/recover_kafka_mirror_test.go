@@ -83,6 +83,9 @@ func TestChangesOfTablesAfterACopiedCheckpointAreNotSentTwice(t *testing.T) {
 			c.expectOutput("check", 3, "is a copy")
 			c.startRefused("--accept-kafka")
 			c.expectOutput("recover --accept-kafka --yes", 0)
+			if hasOutbox { // the mirror lacks the WAL's first event, so it may lack earlier ones too
+				c.expectOutput("dismiss kafka-not-restored --table public.outbox --yes", 0)
+			}
 			c.awaitEqual()
 			c.wantChanges("t", 2)
 			if hasOutbox {
