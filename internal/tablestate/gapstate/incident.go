@@ -59,7 +59,7 @@ const (
 )
 
 // withIncident returns list with i, and whether that differs. An incident with the same id for the same table gets the
-// text of i. withIncident does not change list.
+// text and the command of i. withIncident does not change list.
 func withIncident(list []Incident, i Incident) (_ []Incident, changed bool) {
 	alike := 0
 	for _, earlier := range list {
@@ -87,6 +87,11 @@ func withIncident(list []Incident, i Incident) (_ []Incident, changed bool) {
 		maps.Copy(counts, i.KeyPartitions)
 		list, changed = slices.Clone(list), true
 		list[at].KeyPartitions, list[at].Remedy = counts, i.Remedy // the dismissal moves keys from now on
+	}
+	isNewCommand := !strings.Contains(list[at].Command, i.Command)
+	if isNewCommand && len(list[at].Later) <= maxLater { // the earlier one may cover other topics, so it stays
+		list, changed = slices.Clone(list), true
+		list[at].Remedy, list[at].Command = i.Remedy, strings.TrimPrefix(list[at].Command+"; "+i.Command, "; ")
 	}
 	texts := list[at].Texts()
 	if slices.Contains(texts, i.Text) || len(list[at].Later) > maxLater {

@@ -20,3 +20,13 @@ func TestEachWarningWhoseDismissalMovesKeysSaysHowToPrepare(t *testing.T) {
 		}
 	}
 }
+
+func TestAWarningThatIsStoredAgainKeepsEachCommand(t *testing.T) {
+	var s State
+	for _, command := range []string{"", "replay a", "", "replay b", "replay a"} {
+		s.Add(Incident{ID: "kafka-not-restored", Table: "t", Text: "lost", Remedy: "run " + command, Command: command})
+	}
+	if i := s.Incidents[0]; len(s.Incidents) != 1 || i.Remedy != "run replay b" || i.Command != "replay a; replay b" {
+		t.Errorf("the warnings are %+v", s.Incidents)
+	}
+}
