@@ -61,6 +61,9 @@ func (r Report) SQLScript() string {
 			others = append(others, f)
 		}
 	}
+	notes = slices.DeleteFunc(notes, func(f Finding) bool { // the statements for that table grant what it needs
+		return f.ID == idOutboxUnreadable && slices.Contains(tables.subjects(), f.subject)
+	})
 	l := r.layout()
 	unlocked, locking := tables.tablesScript(l)
 	script := notes.script(sqlComment, l.fix)
