@@ -118,9 +118,10 @@ func (g *Coordinator) RecordIfDropped(c *replication.Change, b *router.Batch) {
 // does if a rename has stopped a table.
 func (g *Coordinator) RefuseDropped() error {
 	if g.o.Lineage != nil {
-		if stopped := g.o.Lineage.StoppedByRename(); len(stopped) > 0 {
-			p := survey.RenameProblem(stopped[0])
-			return &checkpoint.Refusal{What: p.Text, Remedy: p.Remedy}
+		for _, t := range g.o.Lineage.StoppedByRename() {
+			if p := survey.RenameProblem(t); !t.FormerOutbox { // survey.VerifyOutboxNames judges an outbox
+				return &checkpoint.Refusal{What: p.Text, Remedy: p.Remedy}
+			}
 		}
 	}
 	var names []string
