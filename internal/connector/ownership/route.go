@@ -62,10 +62,10 @@ func (r route) lock(polls bool) [2]uint32 { return [2]uint32{hash(r.Outbox), has
 func hash(values ...any) uint32 { return crc32.ChecksumIEEE(fmt.Append(nil, values...)) >> 1 }
 
 // routeOf returns the route of the entry that applies to an outbox.
-func routeOf(routes []route, outbox string) (route, bool) {
+func routeOf(routes []route, entry string) (route, bool) {
 	entries := map[string]route{}
 	for _, r := range routes {
 		entries[r.Outbox] = r
 	}
-	return glob.Lookup(entries, outbox)
+	return glob.Lookup(entries, entry)
 }

@@ -209,13 +209,13 @@ func (s *Sender) judge(own route, n Neighbour, cp checkpoint.Checkpoint) evidenc
 		return certain
 	}
 	found := none
-	for _, outbox := range n.outboxes {
-		if r, _ := routeOf(s.routes, outbox); r != own {
+	for _, entry := range n.outboxes {
+		if r, _ := routeOf(s.routes, entry); r != own {
 			continue
 		}
 		if n.routes == nil {
-			found = cmp.Or(found, s.judgeUnrecorded(own, outbox, cp))
-		} else if theirs, ok := routeOf(n.routes, outbox); ok && own.doubles(theirs) {
+			found = cmp.Or(found, s.judgeUnrecorded(own, entry, cp))
+		} else if theirs, ok := routeOf(n.routes, entry); ok && own.doubles(theirs) {
 			found = certain
 		}
 	}
@@ -230,10 +230,10 @@ func (s *Sender) judge(own route, n Neighbour, cp checkpoint.Checkpoint) evidenc
 
 // judgeUnrecorded is for a connector without recorded routes, such as one of release 0.8.0. If its checkpoint does not
 // show its topics, they may be the default ones, or any that exist.
-func (s *Sender) judgeUnrecorded(own route, outbox string, cp checkpoint.Checkpoint) evidence {
+func (s *Sender) judgeUnrecorded(own route, entry string, cp checkpoint.Checkpoint) evidence {
 	isOwn := func(topic string) bool { return glob.Match(own.Topics, topic) }
 	switch written := eventTopicsOf(cp); {
-	case len(cp.Members) > 0 && !cp.Members[outbox].Outbox:
+	case len(cp.Members) > 0 && !cp.Members[entry].Outbox:
 		return none
 	case len(written) > 0 && !slices.ContainsFunc(written, isOwn):
 		return none

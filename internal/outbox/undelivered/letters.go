@@ -116,9 +116,9 @@ func (l Letters) ByPosition(ctx context.Context) (map[string]bool, error) {
 }
 
 // ByID is index for the event ids of one outbox table.
-func (l Letters) ByID(ctx context.Context, outbox, idColumn string) (unsent map[string]bool, expired bool, _ error) {
+func (l Letters) ByID(ctx context.Context, outboxTable, idColumn string) (unsent map[string]bool, expired bool, _ error) {
 	return l.index(ctx, func(table string, r *kgo.Record) string {
-		if table != outbox {
+		if table != outboxTable {
 			return ""
 		}
 		inRow := fold.Member(fold.Member(r.Value, `"row"`), strconv.Quote(idColumn))
@@ -132,15 +132,15 @@ func (l Letters) ByID(ctx context.Context, outbox, idColumn string) (unsent map[
 // Read the letters before the topics of the events. Otherwise an event that the connector sends in between looks absent,
 // although its letter is closed.
 func (l Letters) index(
-	ctx context.Context, name func(outbox string, letter *kgo.Record) string,
+	ctx context.Context, name func(outboxTable string, letter *kgo.Record) string,
 ) (unsent map[string]bool, expired bool, _ error) {
 	start, end, err := l.offsets(ctx)
 	if err != nil {
 		return nil, false, err
 	}
 	unsent, open := map[string]bool{}, map[place]string{}
-	err = l.scan(ctx, start, end, func(outbox string, r *kgo.Record) {
-		if event := name(outbox, r); event != "" {
+	err = l.scan(ctx, start, end, func(outboxTable string, r *kgo.Record) {
+		if event := name(outboxTable, r); event != "" {
 			unsent[event], open[place{r.Partition, r.Offset}] = false, event
 		}
 	}, func(x receipt, letter place) {
