@@ -169,7 +169,8 @@ func (t *insertedTable) isOtherRow(c *replication.Change, changed []int, isOwn b
 		name := t.rel.Columns[at].Name
 		isEventID := at != t.payload && isUsedAs(t.uses[name], "id")
 		isLater := !isOwn && name == t.Created
-		return !isEmpty(c.New[at]) && (isEventID || isLater)
+		identifiesRow := isEventID || isLater
+		return identifiesRow && !isEmpty(c.New[at])
 	})
 }
 

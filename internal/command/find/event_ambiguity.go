@@ -70,7 +70,8 @@ func (t *eventTarget) otherEntry(topic string) string {
 	for _, entry := range slices.Sorted(maps.Keys(t.o.EventTopics)) {
 		pattern := t.o.EventTopics[entry]
 		separatesTables := glob.IsPattern(entry) && strings.Contains(pattern, "{")
-		if entry == t.outbox || separatesTables && pattern == t.topicGlob() {
+		hasTopicPerTable := separatesTables && pattern == t.topicGlob()
+		if entry == t.outbox || hasTopicPerTable {
 			continue
 		}
 		anyTable := strings.NewReplacer("{schema}", "*", "{table}", "*").Replace(pattern)
