@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"github.com/jackc/pgx/v5"
@@ -35,6 +36,10 @@ func startDatabase(ctx context.Context, dir string, o options) (*database, error
 		"shared_buffers": "256MB", "max_wal_size": "8GB", "checkpoint_timeout": "1h", "autovacuum": "off",
 		"max_replication_slots": strconv.Itoa(20 + 2*shards), "max_wal_senders": strconv.Itoa(20 + 2*shards),
 		"max_connections": strconv.Itoa(100 + 8*shards), "jit": "off",
+	}
+	if slices.Contains(o.only, "commands") {
+		settings["shared_preload_libraries"], settings["pg_stat_statements.track_planning"] = "pg_stat_statements", "on"
+		settings["pg_stat_statements.max"] = "50000" // the counts of evicted statements are lost
 	}
 	server, err := pgsetup.Start(ctx, pgserver.Options{Major: o.postgres, Dir: dir, Settings: settings})
 	if err != nil {

@@ -70,13 +70,22 @@ func (b *bench) install(ctx context.Context, s scenario, relays []relay) (all []
 
 // configure writes the file, with the build's own init.
 func (b *bench) configure(ctx context.Context, in installation, changes settings) error {
+	if _, err := setupOutput(ctx, in.binary, b.initArgs(in)...); err != nil {
+		return err
+	}
+	return b.adjust(ctx, in, changes)
+}
+
+func (b *bench) initArgs(in installation) []string {
 	args := []string{"init", "--yes", "--name", in.prefix, "--dsn", b.relayDSN(), "--brokers", b.kafka.addr, "-o", in.config}
 	if in.job != "" {
 		args = append(args, "--for", in.job)
 	}
-	if _, err := setupOutput(ctx, in.binary, args...); err != nil {
-		return err
-	}
+	return args
+}
+
+// adjust edits the file of init, and creates the topic of its events.
+func (b *bench) adjust(ctx context.Context, in installation, changes settings) error {
 	all := settings{"admin.listen": ""}
 	maps.Copy(all, changes)
 	maps.Copy(all, in.settings)
@@ -96,10 +105,18 @@ func (b *bench) configure(ctx context.Context, in installation, changes settings
 
 // runScript runs the administrator's script.
 func (b *bench) runScript(ctx context.Context, in installation) error {
-	script, err := setupOutput(ctx, in.binary, "check", "--fix=sql", "--new-tables=function", "-c", in.config)
+	script, err := setupOutput(ctx, in.binary, fixArgs(in)...)
 	if err != nil {
 		return err
 	}
+	return b.psql(ctx, script)
+}
+
+func fixArgs(in installation) []string {
+	return []string{"check", "--fix=sql", "--new-tables=function", "-c", in.config}
+}
+
+func (b *bench) psql(ctx context.Context, script []byte) error {
 	psql := exec.CommandContext(ctx, "psql", "--no-psqlrc", "--quiet", "-v", "ON_ERROR_STOP=1", b.db.dsn)
 	psql.Stdin = bytes.NewReader(script)
 	if out, err := psql.CombinedOutput(); err != nil {

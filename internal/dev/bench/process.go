@@ -234,8 +234,13 @@ func compilerCPU(pid int) map[string]time.Duration {
 }
 
 // cpuIn is cpuOf for the directory of a process or a thread.
-func cpuIn(dir string) time.Duration {
-	const at = 11 // the position of the times in the file, counted from the field after the name
+func cpuIn(dir string) time.Duration { return timesIn(dir, ownTimes) }
+
+// The positions of the times in /proc/PID/stat, counted from the field after the name.
+const ownTimes, exitedChildrenTimes = 11, 13
+
+// timesIn adds up the user and the system time at a position.
+func timesIn(dir string, at int) time.Duration {
 	text, err := os.ReadFile(dir + "/stat")
 	if err != nil {
 		return 0

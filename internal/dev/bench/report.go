@@ -71,6 +71,10 @@ const (
 	databaseMiB  metric = "MiB from PostgreSQL"
 	kafkaMiB     metric = "MiB from Kafka"
 	temporaryMiB metric = "temporary MiB"
+
+	databaseCPU    metric = "PostgreSQL CPU s"
+	statementCount metric = "SQL statements"
+	timesUsualCPU  metric = "× CPU of a tenth" // cpuSeconds and databaseCPU, relative to those of the usual size
 )
 
 func metrics() []metric {
@@ -81,6 +85,7 @@ func metrics() []metric {
 		residentMiB, cpuSeconds, cpuPerMinute, brokerCPUPerMinute, pgConnections, kafkaConnections, kafkaTxns,
 		requestsPerSecond, checkpointKiB, sentKiB, receivedKiB, sourceTxns,
 		recordCount, killCount, rowsChanged, rowsSent, readsPerRow, databaseMiB, kafkaMiB, temporaryMiB,
+		databaseCPU, statementCount, timesUsualCPU,
 	}
 }
 
