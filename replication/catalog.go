@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/pgsession/relist"
 )
 
@@ -44,6 +45,14 @@ type Table struct {
 
 // String returns schema.table, unquoted, as the configuration's globs see it.
 func (t Table) String() string { return t.Schema + "." + t.Name }
+
+// OIDs returns the OIDs of tables, in their order.
+func OIDs(tables []Table) (oids []uint32) {
+	for _, t := range tables {
+		oids = append(oids, t.OID)
+	}
+	return oids
+}
 
 func quote(ident string) string { return quoting.SQLName(ident) }
 
@@ -294,46 +303,43 @@ SELECT (SELECT ARRAY(`+keyColumnsSQL+`)
 // Describe returns the current definition of tables, by OID, in the form of a RELATION message. It is for checking
 // a configuration before anything is created. The stream's RELATION messages take precedence later.
 func Describe(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]*Relation, error) {
-	rows := catalogsql.Query(ctx, conn, `
-SELECT c.oid, n.nspname::text, c.relname::text, c.relreplident::text,
-       a.attname::text, a.atttypid, a.atttypmod, coalesce(x.attnum IS NOT NULL, false) OR c.relreplident = 'f',
-       coalesce(p.attnum IS NOT NULL, false)
-  FROM pg_catalog.pg_class c
-  JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-  JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
-  LEFT JOIN LATERAL (SELECT k.attnum FROM pg_catalog.pg_index i, unnest(i.indkey[0:i.indnkeyatts - 1]) AS k(attnum)
-         WHERE i.indrelid = c.oid AND k.attnum = a.attnum
-           AND `+catalogsql.IdentityIndex("c")+` LIMIT 1) x ON true
-  LEFT JOIN LATERAL (SELECT k.attnum FROM pg_catalog.pg_index i, unnest(i.indkey[0:i.indnkeyatts - 1]) AS k(attnum)
-         WHERE i.indrelid = c.oid AND k.attnum = a.attnum AND i.indisprimary LIMIT 1) p ON true
- WHERE c.oid = ANY($1)
- ORDER BY c.oid, a.attnum`, oids)
+	defer pertable.Together(conn, oids)()
 	tables := make(map[uint32]*Relation, len(oids))
-	var (
-		oid                    uint32
-		schema, name, identity string
-		column                 Column
-		primary                bool
-	)
-	_, err := pgx.ForEachRow(rows, []any{
-		&oid, &schema, &name, &identity, &column.Name, &column.TypeOID, &column.TypeMod, &column.Identity, &primary,
-	}, func() error {
-		rel := tables[oid]
-		if rel == nil {
-			rel = &Relation{OID: oid, Schema: schema, Name: name, Identity: ReplicaIdentity(identity[0])}
+	for _, oid := range oids {
+		var (
+			rel      = &Relation{OID: oid}
+			identity string
+			column   Column
+			primary  bool
+		)
+		err := pertable.Query(ctx, conn, describeSQL, oid).ForEach([]any{
+			&rel.Schema, &rel.Name, &identity, &column.Name, &column.TypeOID, &column.TypeMod, &column.Identity, &primary,
+		}, func() {
+			if primary {
+				rel.PrimaryKey = append(rel.PrimaryKey, len(rel.Columns))
+			}
+			rel.Identity, rel.Columns = ReplicaIdentity(identity[0]), append(rel.Columns, column)
 			tables[oid] = rel
+		})
+		if err != nil {
+			return nil, fmt.Errorf("describe tables: %w", err)
 		}
-		if primary {
-			rel.PrimaryKey = append(rel.PrimaryKey, len(rel.Columns))
-		}
-		rel.Columns = append(rel.Columns, column)
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("describe tables: %w", err)
 	}
 	return tables, nil
 }
+
+var describeSQL = `
+SELECT t.schema::text, t.relname::text, t.relreplident::text, a.attname::text, a.atttypid, a.atttypmod,
+       a.attnum = ANY (t.identity) OR t.relreplident = 'f', a.attnum = ANY (t.primary_key)
+  FROM (SELECT (SELECT nspname FROM pg_catalog.pg_namespace WHERE oid = c.relnamespace) AS schema,
+               c.relname, c.relreplident,
+               ARRAY(SELECT unnest(i.indkey[0:i.indnkeyatts - 1]) FROM pg_catalog.pg_index i
+                      WHERE i.indrelid = c.oid AND ` + catalogsql.IdentityIndex("c") + `) AS identity,
+               ARRAY(SELECT unnest(i.indkey[0:i.indnkeyatts - 1]) FROM pg_catalog.pg_index i
+                      WHERE i.indrelid = c.oid AND i.indisprimary) AS primary_key
+          FROM pg_catalog.pg_class c WHERE c.oid = $1 OFFSET 0) t, pg_catalog.pg_attribute a
+ WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped
+ ORDER BY a.attnum`
 
 // WAL is the current state of the write-ahead log.
 type WAL struct {
@@ -402,7 +408,7 @@ type ColumnFacts struct {
 
 // ReadColumnFacts reads the ColumnFacts of a table.
 func ReadColumnFacts(ctx context.Context, conn *pgx.Conn, oid uint32) (f ColumnFacts, err error) {
-	err = conn.QueryRow(ctx, `
+	err = pertable.Query(ctx, conn, `
 SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+catalogsql.HasNoNull("a")+`), '{}'),
        coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+catalogsql.RejectsNull("a")+`), '{}'),
        coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+defaultSQL+` !~ '^NULL(::|$)'), '{}')

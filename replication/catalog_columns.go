@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/pgsession/relist"
 )
 
@@ -21,7 +22,7 @@ import (
 func UnsentColumns(ctx context.Context, conn *pgx.Conn, oid uint32, publication string) (columns []string, err error) {
 	// prattrs exists from PostgreSQL 15 on, and pubgencols from 18 on. The JSON form of prattrs varies, but is
 	// always a list of numbers.
-	err = conn.QueryRow(ctx, `
+	err = pertable.Query(ctx, conn, `
 SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum), '{}')
   FROM pg_catalog.pg_attribute a
   LEFT JOIN (SELECT to_jsonb(r) ->> 'prattrs' AS attrs, to_jsonb(pub) ->> 'pubgencols' AS gencols

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 )
 
 // PartitionTree is a published table that ATTACH and DETACH affect. It is either a root with all its partitions, or
@@ -296,12 +297,13 @@ func InParts(parts []uint32) string {
 // returns none if the table is not partitioned.
 func PartitionColumns(ctx context.Context, conn *pgx.Conn, oid uint32) (columns []string, err error) {
 	// A partition key's columns depend on their table as a whole (heap.c, StorePartitionKey).
-	err = conn.QueryRow(ctx, `
+	err = pertable.Query(ctx, conn, `
 SELECT coalesce(array_agg(DISTINCT a.attname::text ORDER BY a.attname::text), '{}')
   FROM `+PartitionTreeSQL("$1::oid")+` t
-  JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_class'::regclass AND d.refclassid = d.classid
-  AND d.objid = t.relid AND d.refobjid = t.relid AND d.refobjsubid = 0 AND d.deptype = 'i'
-  JOIN pg_catalog.pg_attribute a ON a.attrelid = t.relid AND a.attnum = d.objsubid
+  JOIN pg_catalog.pg_attribute a ON a.attrelid = t.relid AND a.attnum = ANY (ARRAY(
+    SELECT d.objsubid FROM pg_catalog.pg_depend d
+     WHERE d.classid = 'pg_catalog.pg_class'::regclass AND d.refclassid = d.classid
+       AND d.objid = t.relid AND d.refobjid = t.relid AND d.refobjsubid = 0 AND d.deptype = 'i'))
  WHERE NOT t.isleaf`, oid).Scan(&columns)
 	if err != nil {
 		return nil, fmt.Errorf("read partition keys: %w", err)
@@ -335,9 +337,8 @@ func PartitionAncestors(ctx context.Context, conn *pgx.Conn, oid uint32) ([]uint
 }
 
 func partitionsBy(ctx context.Context, conn *pgx.Conn, sql string, oid uint32) ([]uint32, error) {
-	rows := catalogsql.Query(ctx, conn, sql, oid)
-	list, err := pgx.CollectRows(rows, pgx.RowTo[uint32])
-	if err != nil {
+	var list []uint32
+	if err := pertable.Query(ctx, conn, "SELECT ARRAY("+sql+")", oid).Scan(&list); err != nil {
 		return nil, fmt.Errorf("read the partitions of table %d: %w", oid, err)
 	}
 	return list, nil
@@ -346,7 +347,7 @@ func partitionsBy(ctx context.Context, conn *pgx.Conn, sql string, oid uint32) (
 // GeneratedColumns returns the columns that default to a new value for each row, from a sequence or as a random
 // UUID.
 func GeneratedColumns(ctx context.Context, conn *pgx.Conn, oid uint32) (columns []string, err error) {
-	err = conn.QueryRow(ctx, `
+	err = pertable.Query(ctx, conn, `
 SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum), '{}')
   FROM pg_catalog.pg_attribute a
   LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum

@@ -3,6 +3,7 @@ package capture
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -299,10 +300,8 @@ func (p *Planner) refuseSentPartition(ctx context.Context, t snapshot.Table) err
 	if len(earlier) == 0 || p.progress(t).State != "" {
 		return nil
 	}
-	var found bool
-	err := p.Conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM `+replication.PartitionTreeSQL("$1::oid")+
-		` t WHERE relid::oid = ANY ($2))`, t.OID, earlier).Scan(&found)
-	if err != nil || !found {
+	parts, err := replication.Partitions(ctx, p.Conn, t.OID)
+	if err != nil || !slices.ContainsFunc(parts, func(oid uint32) bool { return slices.Contains(earlier, oid) }) {
 		return err
 	}
 	return &checkpoint.Refusal{

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/routing/placement"
@@ -134,6 +135,7 @@ func (p *Planner) VerifyReadable(ctx context.Context, managed replication.Plan, 
 	if err != nil {
 		return err
 	}
+	defer p.outboxesTogether(tables)()
 	var problems []error
 	for _, t := range tables {
 		switch {
@@ -145,6 +147,15 @@ func (p *Planner) VerifyReadable(ctx context.Context, managed replication.Plan, 
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// outboxesTogether is pertable.Together for the outboxes among tables.
+func (p *Planner) outboxesTogether(tables []snapshot.Table) (end func()) {
+	if p.Conn == nil { // a script replaces the database
+		return func() {}
+	}
+	outboxes := slices.DeleteFunc(slices.Clone(tables), func(t snapshot.Table) bool { return !t.Outbox })
+	return pertable.Together(p.Conn, plan.OIDs(outboxes))
 }
 
 func (p *Planner) isUnfinished(t snapshot.Table) bool { return p.Unfinished.Has(t.OID, t.String()) }

@@ -59,10 +59,8 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 			return nil, err
 		}
 	}
-	for _, t := range tables {
-		if err := g.roster.resumeTable(ctx, t, cp.Tables); err != nil {
-			return nil, err
-		}
+	if err := g.roster.resumeTables(ctx, tables, cp.Tables); err != nil {
+		return nil, err
 	}
 	g.detector.EndRecovery()
 	layouts, err := db.Layouts(ctx, plan.OIDs(tables))
@@ -138,6 +136,18 @@ func mayBeSameTopic(was, now checkpoint.Topic) bool { return was.ID == "" || !ka
 
 // NextRequest returns the offset up to which requests were loaded.
 func (g *Coordinator) NextRequest() int64 { return g.requests.Next() }
+
+func (r *roster) resumeTables(
+	ctx context.Context, tables []snapshot.Table, progress map[uint32]checkpoint.TableProgress,
+) error {
+	defer r.o.Planner.outboxesTogether(tables)()
+	for _, t := range tables {
+		if err := r.resumeTable(ctx, t, progress); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // resumeTable adds a published table to the Merger, unless it has no progress and need not be read.
 func (r *roster) resumeTable(

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
@@ -70,21 +71,10 @@ func (c Catalog) Targets(ctx context.Context) ([]*Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	var targets []*Target
-	var problems []error
-	for _, rel := range rels {
-		name := rel.Schema + "." + rel.Name
-		if c.Unfinished != nil && c.Unfinished(rel.OID, name) {
-			continue
-		}
-		t, err := c.target(ctx, rel, name)
-		if err != nil {
-			problems = append(problems, err)
-			continue
-		}
-		targets = append(targets, t)
-	}
-	return targets, errors.Join(problems...)
+	rels = slices.DeleteFunc(rels, func(rel *replication.Relation) bool {
+		return c.Unfinished != nil && c.Unfinished(rel.OID, rel.Schema+"."+rel.Name)
+	})
+	return c.targets(ctx, rels, func(rel *replication.Relation) string { return rel.Schema + "." + rel.Name })
 }
 
 // Target loads a table of an outbox entry, whatever its current name. It returns nil if the table was dropped.
@@ -95,10 +85,50 @@ func (c Catalog) Target(ctx context.Context, oid uint32, entry string) (*Target,
 	if err != nil || described[oid] == nil {
 		return nil, err
 	}
-	return c.target(ctx, described[oid], entry)
+	targets, err := c.targets(ctx, []*replication.Relation{described[oid]}, func(*replication.Relation) string {
+		return entry
+	})
+	if err != nil {
+		return nil, err
+	}
+	return targets[0], nil
 }
 
-func (c Catalog) target(ctx context.Context, rel *replication.Relation, entry string) (*Target, error) {
+// targets returns those of some tables whose rows can be marked or deleted, and the reasons of the others.
+func (c Catalog) targets(
+	ctx context.Context, rels []*replication.Relation, entryOf func(*replication.Relation) string,
+) (targets []*Target, err error) {
+	defer pertable.Together(c.Conn, oidsOf(rels))()
+	primary := c.Conn
+	if c.Primary != nil && len(rels) > 0 {
+		if primary, err = c.Primary(ctx); err != nil {
+			return nil, err
+		}
+		defer closeQuietly(ctx, primary)
+		defer pertable.Together(primary, oidsOf(rels))()
+	}
+	var problems []error
+	for _, rel := range rels {
+		if t, err := c.target(ctx, primary, rel, entryOf(rel)); err != nil {
+			problems = append(problems, err)
+		} else {
+			targets = append(targets, t)
+		}
+	}
+	targets, err = prepared(ctx, primary, targets)
+	return targets, errors.Join(append(problems, err)...)
+}
+
+func oidsOf(rels []*replication.Relation) (oids []uint32) {
+	for _, rel := range rels {
+		oids = append(oids, rel.OID)
+	}
+	return oids
+}
+
+func (c Catalog) target(
+	ctx context.Context, primary *replication.Conn, rel *replication.Relation, entry string,
+) (*Target, error) {
 	r, err := c.NewRouter()
 	if err != nil {
 		return nil, err
@@ -109,14 +139,7 @@ func (c Catalog) target(ctx context.Context, rel *replication.Relation, entry st
 		return nil, err
 	}
 	t.Entry, t.numbers = entry, columnNumbers(r)
-	conn := c.Conn
-	if c.Primary != nil {
-		if conn, err = c.Primary(ctx); err != nil {
-			return nil, err
-		}
-		defer closeQuietly(ctx, conn)
-	}
-	return NewTarget(ctx, conn, t)
+	return readTarget(ctx, primary, t)
 }
 
 // Config is the part of the configuration that counting and cleaning need. Both work without a stream.
@@ -148,6 +171,7 @@ func readTables(
 	if err != nil {
 		return nil, nil, err
 	}
+	defer pertable.Together(conn, oidsOf(rels))()
 	// It routes nothing, so it needs no topics.
 	in := routing.Input{Options: c.Router, Lookup: lookup.New(context.WithoutCancel(ctx), conn)}
 	if c.Mappings != nil {

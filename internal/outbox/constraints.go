@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -49,8 +50,11 @@ SELECT c.conname::text, pg_catalog.pg_get_expr(c.conbin, c.conrelid), pg_catalog
 
 // MarkObstacles returns the constraints that are not shown to accept the mark. It changes and locks no row.
 func (t *Table) MarkObstacles(ctx context.Context, conn *replication.Conn) (found []Obstacle, err error) {
-	rows := catalogsql.Query(ctx, conn, markConstraintsSQL, t.OID, t.Mark)
-	constraints, err := pgx.CollectRows(rows, pgx.RowToStructByPos[markConstraint])
+	var c markConstraint
+	var constraints []markConstraint
+	err = pertable.Query(ctx, conn, markConstraintsSQL, t.OID, t.Mark).ForEach(
+		[]any{&c.Name, &c.Condition, &c.MarkType, &c.Others, &c.Defaults, &c.NeedsRow, &c.Triggered},
+		func() { constraints = append(constraints, c) })
 	if err != nil {
 		return nil, fmt.Errorf("read the constraints of %s: %w", t, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
@@ -63,7 +64,7 @@ func FindKept(
 
 func nextXID(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 	var xid int64
-	err := conn.QueryRow(ctx, "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8").
+	err := pertable.Once(ctx, conn, "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8").
 		Scan(&xid)
 	if err != nil {
 		return 0, fmt.Errorf("read the next transaction id: %w", err)

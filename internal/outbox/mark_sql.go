@@ -16,6 +16,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -67,6 +69,19 @@ func (t *Target) SameKey(o *Target) bool {
 // NewTarget inspects a table without changing it. It returns a *checkpoint.Refusal if the mark column or a
 // privilege is missing.
 func NewTarget(ctx context.Context, conn *pgx.Conn, t Table) (*Target, error) {
+	target, err := readTarget(ctx, conn, t)
+	if err != nil {
+		return nil, err
+	}
+	targets, err := prepared(ctx, conn, []*Target{target})
+	if err != nil {
+		return nil, err
+	}
+	return targets[0], nil
+}
+
+// readTarget is NewTarget without the server's check of the statement.
+func readTarget(ctx context.Context, conn *pgx.Conn, t Table) (*Target, error) {
 	target := &Target{Table: t}
 	if t.After == Mark && t.Mark == "" {
 		return nil, NoMark(advise.With(&checkpoint.Refusal{
@@ -99,26 +114,38 @@ func NewTarget(ctx context.Context, conn *pgx.Conn, t Table) (*Target, error) {
 	}
 	target.sql, target.placeSQL = target.statement(types), target.placeStatement(types)
 	target.byEvent.sql = target.byEvent.statement(types[at:])
-	if err := target.prepare(ctx, conn); err != nil {
-		return nil, err
-	}
 	return target, nil
 }
 
-// prepare has the server check the statement's names and types, so that an invalid statement fails the start. If
-// the table stays locked, the check is left to the first job.
-func (t *Target) prepare(ctx context.Context, conn *pgx.Conn) (err error) {
+// prepared has the server check the names and types of the targets' statements, so that an invalid one fails the start.
+// It returns the targets that pass, and the reasons of the others. If a table stays locked, the check is left to its
+// first job.
+func prepared(ctx context.Context, conn *pgx.Conn, targets []*Target) (valid []*Target, _ error) {
+	if len(targets) == 0 {
+		return nil, nil
+	}
 	if _, err := conn.Exec(ctx, fmt.Sprintf("SET lock_timeout = %d", LockWait.Milliseconds())); err != nil {
-		return fmt.Errorf("set lock_timeout: %w", err)
+		return nil, fmt.Errorf("set lock_timeout: %w", err)
 	}
-	defer func() {
-		if _, resetErr := conn.Exec(ctx, "RESET lock_timeout"); resetErr != nil {
-			err = errors.Join(err, fmt.Errorf("reset lock_timeout: %w", resetErr))
+	var statements []string
+	for _, t := range targets {
+		statements = append(statements, t.sql)
+	}
+	var problems []error
+	for i, err := range pgsession.PrepareEach(ctx, conn, statements) {
+		if err == nil || isLocked(err) {
+			valid = append(valid, targets[i])
+		} else {
+			problems = append(problems, targets[i].refuseStatement(err))
 		}
-	}()
-	if _, err = conn.PgConn().Prepare(ctx, "", t.sql, nil); err == nil || isLocked(err) {
-		return nil
 	}
+	if _, err := conn.Exec(ctx, "RESET lock_timeout"); err != nil {
+		return nil, errors.Join(append(problems, fmt.Errorf("reset lock_timeout: %w", err))...)
+	}
+	return valid, errors.Join(problems...)
+}
+
+func (t *Target) refuseStatement(err error) error {
 	if !replication.IsServer(err) {
 		return fmt.Errorf("prepare to %s rows of %s: %w", t.After, t.String(), err)
 	}
@@ -132,7 +159,7 @@ func (t *Target) prepare(ctx context.Context, conn *pgx.Conn) (err error) {
 
 // readKey loads the columns that identify a row.
 func (t *Target) readKey(ctx context.Context, conn *pgx.Conn) error {
-	err := conn.QueryRow(ctx, `
+	err := pertable.Query(ctx, conn, `
 SELECT array_agg(a.attname::text ORDER BY k.ord)
   FROM pg_catalog.pg_index i, unnest(i.indkey) WITH ORDINALITY AS k(attnum, ord), pg_catalog.pg_attribute a
  WHERE i.indrelid = $1 AND `+catalogsql.UniqueIndex+` AND i.indexprs IS NULL
@@ -176,12 +203,14 @@ func (t *Table) checkPrivileges(ctx context.Context, conn *pgx.Conn, key []strin
 		read = append(slices.Clone(key), t.Mark)
 	}
 	written := cmp.Or(t.Mark, t.EventID) // without a mark, a placeholder that always exists
-	err := conn.QueryRow(ctx, `
+	err := pertable.Query(ctx, conn, `
 SELECT quote_ident(current_user), quote_ident(`+catalogsql.Grantee("current_user")+`),
        has_schema_privilege(c.relnamespace, 'USAGE'),
-       (SELECT bool_and(has_column_privilege(c.oid, name, 'SELECT')) FROM unnest($2::text[]) AS name),
+       (SELECT bool_and(has_column_privilege(c.oid, attnum, 'SELECT')) FROM pg_catalog.pg_attribute
+         WHERE attrelid = c.oid AND attname = ANY ($2::name[])),
        CASE WHEN $3::text = 'delete' THEN has_table_privilege(c.oid, 'DELETE')
-         ELSE has_column_privilege(c.oid, $4::text, 'UPDATE') END,
+         ELSE (SELECT has_column_privilege(c.oid, attnum, 'UPDATE') FROM pg_catalog.pg_attribute
+                WHERE attrelid = c.oid AND attname = $4) END,
        row_security_active(c.oid)
   FROM pg_catalog.pg_class c WHERE c.oid = $1`,
 		t.OID, read, t.After, written).Scan(&role, &grantee, &schema, &reads, &writes, &rowsFiltered)
@@ -218,7 +247,7 @@ SELECT quote_ident(current_user), quote_ident(`+catalogsql.Grantee("current_user
 
 // readColumns loads the attribute numbers of Key and returns the SQL types.
 func (t *Target) readColumns(ctx context.Context, conn *pgx.Conn) (types []string, err error) {
-	err = conn.QueryRow(ctx, `
+	err = pertable.Query(ctx, conn, `
 SELECT array_agg(pg_catalog.format_type(a.atttypid, a.atttypmod) ORDER BY c.ord), array_agg(a.attnum ORDER BY c.ord)
   FROM unnest($2::text[]) WITH ORDINALITY AS c(name, ord)
   JOIN pg_catalog.pg_attribute a ON a.attrelid = $1 AND a.attname = c.name AND NOT a.attisdropped`,

@@ -6,27 +6,38 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // sequencesSQL describes the sequences of column $2 of table $1. Hibernate does not link its sequence to the column.
 // It names the sequence after the table or the entity, or shares one among all tables.
+//
+// The lists after IN do not depend on the table, so the server builds each of them once for all tables.
 const sequencesSQL = `
-WITH linked AS (
-  SELECT s.* FROM pg_catalog.pg_sequence s, pg_catalog.pg_attribute a
-   WHERE a.attrelid = $1 AND a.attname = $2 AND s.seqrelid IN (
-    SELECT objid FROM pg_catalog.pg_depend WHERE refobjid = a.attrelid AND refobjsubid = a.attnum AND deptype = 'i'
-     UNION
-    SELECT refobjid FROM pg_catalog.pg_depend d JOIN pg_catalog.pg_attrdef f ON (f.tableoid, f.oid) = (d.classid, d.objid)
-     WHERE adrelid = a.attrelid AND adnum = a.attnum)
-), named AS (
-  SELECT s.* FROM pg_catalog.pg_sequence s JOIN pg_catalog.pg_class c ON c.oid = s.seqrelid, pg_catalog.pg_class t
-   WHERE t.oid = $1 AND c.relnamespace = t.relnamespace AND NOT EXISTS (SELECT FROM linked)
-     AND (pg_catalog.starts_with(c.relname, t.relname || '_')
-          OR c.relname ~* 'outbox|^hibernate_sequence$|^sequence_generator$')
-)
-SELECT EXISTS (SELECT FROM linked WHERE seqincrement = 1 AND seqcache = 1),
-       EXISTS (SELECT FROM (TABLE linked UNION ALL TABLE named) s WHERE seqincrement > 1 OR seqcache > 1)`
+SELECT serial IS TRUE, coalesce(blocks,
+         t.relnamespace IN (
+           SELECT relnamespace FROM ` + blockSequencesSQL + `
+            WHERE relname ~* 'outbox|^hibernate_sequence$|^sequence_generator$')
+         OR (t.relnamespace, t.relname::text) IN (
+           SELECT relnamespace, left(relname, n - 1)
+             FROM ` + blockSequencesSQL + `, pg_catalog.generate_series(1, length(relname)) n
+            WHERE substr(relname, n, 1) = '_'), false)
+  FROM (SELECT bool_or(seqincrement = 1 AND seqcache = 1) AS serial, bool_or(seqincrement > 1 OR seqcache > 1) AS blocks
+          FROM pg_catalog.pg_sequence WHERE seqrelid = ANY ((
+            SELECT ARRAY(SELECT objid FROM pg_catalog.pg_depend
+                          WHERE refclassid = 'pg_catalog.pg_class'::regclass AND refobjid = a.attrelid
+                            AND refobjsubid = a.attnum AND deptype = 'i')
+                || ARRAY(SELECT refobjid FROM pg_catalog.pg_depend
+                          WHERE classid = 'pg_catalog.pg_attrdef'::regclass AND objid = (
+                            SELECT oid FROM pg_catalog.pg_attrdef WHERE adrelid = a.attrelid AND adnum = a.attnum))
+              FROM pg_catalog.pg_attribute a WHERE a.attrelid = $1 AND a.attname = $2)::oid[])) linked
+  LEFT JOIN pg_catalog.pg_class t ON t.oid = $1`
+
+// blockSequencesSQL has the sequences that give out several numbers at a time.
+const blockSequencesSQL = `(SELECT c.relnamespace, c.relname
+  FROM pg_catalog.pg_sequence s JOIN pg_catalog.pg_class c ON c.oid = s.seqrelid
+ WHERE s.seqincrement > 1 OR s.seqcache > 1) sequences`
 
 // ReadSerial sets Order.Serial and Order.Blocks. A session with a cache, or an application, may draw its numbers in
 // blocks. If neither is set, nothing shows where the numbers come from.
@@ -34,7 +45,7 @@ func (t *Table) ReadSerial(ctx context.Context, conn *replication.Conn) error {
 	if !t.Order.Sequence.rowNumber {
 		return nil
 	}
-	if err := conn.QueryRow(ctx, sequencesSQL, t.OID, t.Order.Lead).Scan(&t.Order.Serial, &t.Order.Blocks); err != nil {
+	if err := pertable.Query(ctx, conn, sequencesSQL, t.OID, t.Order.Lead).Scan(&t.Order.Serial, &t.Order.Blocks); err != nil {
 		return fmt.Errorf("look up the sequence of %s: %w", t, err)
 	}
 	return nil

@@ -18,6 +18,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -213,6 +214,7 @@ func (p *Pending) countAll(ctx context.Context, conn *pgx.Conn) error {
 		p.forget(tables)
 	}
 	p.offsets = nil
+	defer pertable.Together(conn, nil)() // for the next transaction id
 	var counts []Count
 	problems := []error{listErr}
 	for i := range tables {
@@ -234,8 +236,12 @@ func (p *Pending) countAll(ctx context.Context, conn *pgx.Conn) error {
 
 // forget removes the metrics of dropped tables.
 func (p *Pending) forget(tables []Table) {
+	exists := map[string]bool{}
+	for i := range tables {
+		exists[tables[i].String()] = true
+	}
 	for name := range p.counted {
-		if !slices.ContainsFunc(tables, func(t Table) bool { return t.String() == name }) {
+		if !exists[name] {
 			p.rows.DeleteLabelValues(name)
 			p.oldest.DeleteLabelValues(name)
 			delete(p.counted, name)

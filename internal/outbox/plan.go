@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 )
 
 // An outbox's statistics usually say that no row is pending, or that the table is empty. They are most wrong after an
@@ -18,7 +20,7 @@ func Opaque(condition string) string { return "coalesce(" + condition + ", false
 
 // readIndexed finds out whether an index finds the rows by their key. INHERITS children do not get their parent's.
 func (t *Target) readIndexed(ctx context.Context, conn *pgx.Conn) error {
-	err := conn.QueryRow(ctx, `
+	err := pertable.Query(ctx, conn, `
 SELECT EXISTS (SELECT FROM pg_catalog.pg_index i
                 WHERE i.indrelid = c.oid AND i.indisvalid AND i.indpred IS NULL AND i.indkey[0] = $2)
        AND (c.relkind = 'p' OR NOT c.relhassubclass),

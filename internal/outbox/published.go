@@ -15,6 +15,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
@@ -44,12 +45,12 @@ func readMarkColumn(
 	ctx context.Context, conn *pgx.Conn, oid uint32, name string,
 ) (c markColumn, found bool, err error) {
 	c.name = name
-	err = conn.QueryRow(ctx, `
+	err = pertable.Query(ctx, conn, `
 WITH RECURSIVE a AS (
   SELECT * FROM pg_catalog.pg_attribute WHERE attrelid = $1 AND attname = $2 AND attnum > 0 AND NOT attisdropped
 ), chain(oid) AS (
   SELECT atttypid FROM a
-  UNION ALL SELECT t.typbasetype FROM chain JOIN pg_catalog.pg_type t ON t.oid = chain.oid AND t.typtype = 'd'
+  UNION ALL SELECT (SELECT typbasetype FROM pg_catalog.pg_type WHERE oid = chain.oid) FROM chain WHERE chain.oid <> 0
 )
 SELECT pg_catalog.format_type(a.atttypid, a.atttypmod), t.oid, t.oid <> a.atttypid, t.typcategory = 'S',
        ARRAY(SELECT enumlabel::text FROM pg_catalog.pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder),
@@ -58,9 +59,9 @@ SELECT pg_catalog.format_type(a.atttypid, a.atttypmod), t.oid, t.oid <> a.atttyp
          ELSE coalesce(regexp_replace(pg_catalog.pg_get_expr(d.adbin, 0), '^NULL(::.*)?$', ''), '') END,
        has_column_privilege(a.attrelid, a.attnum, 'SELECT') AND has_schema_privilege(r.relnamespace, 'USAGE'),
        (SELECT typdefault IS NOT NULL FROM pg_catalog.pg_type WHERE oid = a.atttypid)
-  FROM a JOIN pg_catalog.pg_class r ON r.oid = a.attrelid
-  LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum,
-       chain JOIN pg_catalog.pg_type t ON t.oid = chain.oid AND t.typtype <> 'd'`, oid, name).
+  FROM a JOIN pg_catalog.pg_class r ON r.oid = $1
+  LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = $1 AND d.adnum = a.attnum
+  JOIN pg_catalog.pg_type t ON t.oid = ANY (ARRAY(TABLE chain)) AND t.typtype <> 'd'`, oid, name).
 		Scan(&c.typeName, &c.base, &c.domain, &c.text, &c.labels, &c.required, &c.notNull, &c.initial, &c.readable,
 			&c.domainDefault)
 	if errors.Is(err, pgx.ErrNoRows) {

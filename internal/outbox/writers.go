@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -19,19 +17,18 @@ const insertOnce = "insert a new row for each event, with all its values in the 
 
 // SubscriptionWarnings names the subscriptions that write to the table or to one of its partitions.
 func (t *Table) SubscriptionWarnings(ctx context.Context, conn *replication.Conn) ([]problem.Problem, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	rows := pertable.Query(ctx, conn, `
 SELECT DISTINCT s.subname::text FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_subscription_rel r ON r.srsubid = s.oid
  WHERE r.srrelid IN (SELECT $1::oid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t)
  ORDER BY 1`, t.OID)
 	var name string
 	var warnings []problem.Problem
-	_, err := pgx.ForEachRow(rows, []any{&name}, func() error {
+	err := rows.ForEach([]any{&name}, func() {
 		w := problem.ID("outbox-written-by-subscription").About(t.String(), fmt.Sprintf("subscription %s writes to "+
 			"outbox %s, and its rows become events too; if the publisher also sends them, each arrives twice", name, t))
 		w.Remedy = problem.Sentence("take the outbox out of the publisher's publication, and then run: " +
 			problem.Run("ALTER SUBSCRIPTION "+replication.SQLName(name)+" REFRESH PUBLICATION"))
 		warnings = append(warnings, w)
-		return nil
 	})
 	if err != nil && !replication.HasCode(err, replication.CodeInsufficientPrivilege) { // a service may hide them
 		return nil, fmt.Errorf("list the subscriptions that write to %s: %w", t, err)
@@ -45,7 +42,7 @@ func (t *Table) UpsertWarnings(
 	ctx context.Context, conn *replication.Conn, uses map[string][]string,
 ) ([]problem.Problem, error) {
 	// pg_get_expr would wait for a lock on the table.
-	rows := catalogsql.Query(ctx, conn, `
+	rows := pertable.Query(ctx, conn, `
 SELECT i.indexrelid::regclass::text,
        ARRAY(SELECT coalesce(a.attname::text, '') FROM pg_catalog.unnest(i.indkey[:i.indnkeyatts - 1]) k
                LEFT JOIN pg_catalog.pg_attribute a ON (a.attrelid, a.attnum) = (i.indrelid, k)),
@@ -62,7 +59,7 @@ SELECT i.indexrelid::regclass::text,
 	isBeyondAggregate := func(column string) bool {
 		return !isUsedAs(uses[column], "aggregate_type", "aggregate_id", "partition_key", "key")
 	}
-	_, err := pgx.ForEachRow(rows, []any{&index, &columns, &onlyPending}, func() error {
+	err := rows.ForEach([]any{&index, &columns, &onlyPending}, func() {
 		limitsRows := onlyPending || !slices.ContainsFunc(columns, isBeyondAggregate)
 		if limitsRows && !slices.ContainsFunc(columns, tellsEventsApart) {
 			w := problem.ID("outbox-index-suggests-upserts").About(t.String(), fmt.Sprintf("unique index %s suggests "+
@@ -70,7 +67,6 @@ SELECT i.indexrelid::regclass::text,
 			w.Remedy = insertOnce + ", and drop the index"
 			warnings = append(warnings, w)
 		}
-		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the unique indexes of %s: %w", t, err)

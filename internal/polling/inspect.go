@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
@@ -29,6 +30,7 @@ import (
 type schema struct {
 	router    *router.Router
 	outboxes  []Outbox                // with each pattern replaced by its tables
+	oids      []uint32                // parallel to outboxes; 0 for a missing table
 	relations []*replication.Relation // parallel to outboxes; nil for a missing table
 }
 
@@ -37,11 +39,10 @@ func (p *Poller) loadSchema(
 	ctx context.Context, conn *replication.Conn, catalog *kafka.Topics, database string, mappings *mapping.Book,
 	sender *ownership.Sender,
 ) (f schema, err error) {
-	var oids []uint32
-	if f.outboxes, oids, err = p.findTables(ctx, conn); err != nil {
+	if f.outboxes, f.oids, err = p.findTables(ctx, conn); err != nil {
 		return schema{}, err
 	}
-	relations, err := replication.Describe(ctx, conn, oids)
+	relations, err := replication.Describe(ctx, conn, f.oids)
 	if err != nil {
 		return schema{}, err
 	}
@@ -53,7 +54,7 @@ func (p *Poller) loadSchema(
 	if f.router, err = routing.NewStatic(in, slices.Collect(maps.Values(relations))...); err != nil {
 		return schema{}, err
 	}
-	for _, oid := range oids {
+	for _, oid := range f.oids {
 		f.relations = append(f.relations, relations[oid])
 	}
 	return f, nil
@@ -76,6 +77,7 @@ func (p *Poller) pendingTables(ctx context.Context, conn *replication.Conn) ([]o
 	if err != nil {
 		return nil, err
 	}
+	defer pertable.Together(conn, f.oids)()
 	var out []outbox.Table
 	var problems []error
 	for i, rel := range f.relations {
@@ -118,6 +120,7 @@ func (s *session) inspect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	defer pertable.Together(s.conn, f.oids)()
 	s.router = f.router
 	s.warnUnmatched(f.outboxes)
 	var problems []error
@@ -261,7 +264,7 @@ func (s *session) checkPrivileges(ctx context.Context) error {
 		}
 		var role, grantee string
 		var may bool
-		if err := s.conn.QueryRow(ctx, `
+		if err := pertable.Query(ctx, s.conn, `
 SELECT quote_ident(current_user), quote_ident(`+catalogsql.Grantee("current_user")+`),
        (SELECT bool_and(has_table_privilege($1::oid, trim(p))) FROM unnest(string_to_array($2, ',')) p)`,
 			t.relation.OID, rights).Scan(&role, &grantee, &may); err != nil {

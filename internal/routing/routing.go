@@ -118,7 +118,7 @@ func NewStatic(in Input, preload ...*replication.Relation) (*router.Router, erro
 	}
 	if in.Lookup != nil {
 		types := newCurrentTypes(in.Lookup)
-		if err := types.loadColumns(preload); err != nil {
+		if err := types.load(columnTypes(preload)...); err != nil {
 			return nil, err
 		}
 		if err := in.Lookup.ReadMoneyScale(&o); err != nil {

@@ -1,8 +1,12 @@
 package routing
 
 import (
+	"context"
 	"fmt"
+	"maps"
+	"slices"
 
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
@@ -11,11 +15,17 @@ import (
 // currentTypes describes types as the catalog has them now. Unlike format.Cache it reads no WAL position, which a
 // server without logical replication may refuse.
 type currentTypes struct {
-	query    func(queries ...string) ([][][][]byte, error)
-	resolver format.Resolver
+	catalog  *lookup.Lookup
+	resolver *format.Resolver
 }
 
-func newCurrentTypes(l *lookup.Lookup) *currentTypes { return &currentTypes{query: l.Types(nil).Query} }
+// resolverKey lets the routers share their types while tables are read together.
+type resolverKey struct{}
+
+func newCurrentTypes(l *lookup.Lookup) *currentTypes {
+	_, conn := l.Session()
+	return &currentTypes{catalog: l, resolver: pertable.Shared[format.Resolver](conn, resolverKey{})}
+}
 
 // lookup is for router.Options.Types.
 func (t *currentTypes) lookup(oid uint32) (*format.Type, error) {
@@ -25,22 +35,29 @@ func (t *currentTypes) lookup(oid uint32) (*format.Type, error) {
 	return t.resolver.Type(oid), nil
 }
 
-func (t *currentTypes) loadColumns(relations []*replication.Relation) error {
-	var oids []uint32
+func columnTypes(relations []*replication.Relation) (oids []uint32) {
 	for _, rel := range relations {
 		for _, c := range rel.Columns {
 			oids = append(oids, c.TypeOID)
 		}
 	}
-	return t.load(oids...)
+	return oids
 }
 
+// load also reads the types of the tables that are being read together. Each tenant may have its own.
 func (t *currentTypes) load(oids ...uint32) error {
-	missing := t.resolver.Missing(oids)
-	if len(missing) == 0 {
+	if len(t.resolver.Missing(oids)) == 0 {
 		return nil
 	}
-	results, err := t.query(format.TypesQueryFor(missing))
+	base, conn := t.catalog.Session()
+	ctx, cancel := context.WithTimeout(base, lookup.Timeout)
+	defer cancel()
+	together, err := replication.Describe(ctx, conn, pertable.Tables(conn))
+	if err != nil {
+		return err
+	}
+	missing := t.resolver.Missing(append(oids, columnTypes(slices.Collect(maps.Values(together)))...))
+	results, err := replication.TextResults(ctx, conn, format.TypesQueryFor(missing))
 	if err != nil {
 		return fmt.Errorf("look up types %v: %w", missing, err)
 	}

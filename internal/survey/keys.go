@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -34,6 +35,7 @@ func (s *Surveyor) checkKeySent(ctx context.Context, v *Result) (found []SetAsid
 	if s.o.Existing && exists {
 		publication = s.o.Publications.Publication
 	}
+	defer pertable.Together(v.in.Conn, oidsOf(tables))()
 	for oid, key := range keys {
 		unsent, err := replication.UnsentColumns(ctx, v.in.Conn, oid, publication)
 		if err != nil {

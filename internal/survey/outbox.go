@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
@@ -36,6 +37,7 @@ func (s *Surveyor) verifyOutboxes(
 	if len(oids) == 0 {
 		return nil, nil
 	}
+	defer pertable.Together(v.in.Conn, oids)()
 	described, err := replication.Describe(ctx, v.in.Conn, oids)
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -139,6 +140,7 @@ func (s *Surveyor) unfinishedReasons(
 	if err != nil {
 		return nil, err
 	}
+	defer pertable.Together(v.in.Conn, oidsOf(tables))()
 	reasons := map[uint32]string{}
 	for _, u := range unused {
 		t := tables[u.OID]

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -52,6 +53,7 @@ func (s *Surveyor) checkSecrets(ctx context.Context, v *Result) (found []SetAsid
 	if err != nil {
 		return nil, err
 	}
+	defer pertable.Together(v.in.Conn, replication.OIDs(tables))()
 	fates := map[uint32]map[fate][]Column{}
 	byAge := func(a, b columnReview) int { return cmp.Compare(a.table.OID, b.table.OID) }
 	for _, r := range slices.SortedFunc(slices.Values(reviews), byAge) { // a new tenant follows the older ones

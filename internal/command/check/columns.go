@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -43,10 +44,8 @@ func (d *database) listColumns(ctx context.Context) (list []TableColumns, err er
 	if !d.o.Columns {
 		return nil, nil
 	}
-	var oids []uint32
-	for _, t := range d.preview.Tables {
-		oids = append(oids, t.OID)
-	}
+	oids := replication.OIDs(d.preview.Tables)
+	defer pertable.Together(d.conn, oids)()
 	all, err := survey.ReadSecrets(ctx, d.conn, oids)
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/survey/guard"
@@ -309,6 +310,7 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	if _, err := t.conn.Exec(ctx, t.asConnector); err != nil {
 		return s, err
 	}
+	defer pertable.Together(t.conn, nil)() // the surveys share what they read
 	s.area = areaMigration
 	p, err := t.o.Start.Tables(ctx, t.conn, t.facts)
 	if replication.HasCode(err, replication.CodeQueryCanceled) {

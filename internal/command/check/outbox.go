@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -76,6 +77,7 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 			return err
 		}
 	}
+	defer pertable.Together(c.conn, oids)()
 	relations, err := replication.Describe(ctx, c.conn, oids)
 	if err != nil {
 		return err
@@ -106,7 +108,7 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 func (c *outboxes) checkTable(ctx context.Context, rel *replication.Relation, name string) error {
 	var role, grantee string
 	var readable, secured bool
-	err := c.conn.QueryRow(ctx, `
+	err := pertable.Query(ctx, c.conn, `
 SELECT current_user::text, `+catalogsql.Grantee("current_user")+`::text,
        `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
   FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&role, &grantee, &readable, &secured)

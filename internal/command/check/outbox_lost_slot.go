@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -89,15 +90,19 @@ func (c *outboxes) losesRowsEarly(ctx context.Context, t *outbox.Table) (early b
 		state, err := gapstate.Of(c.stored)
 		return slices.Contains(state.Transient, t.String()), err
 	}
+	var hadDeletes bool
+	err := pertable.Query(ctx, c.conn, `
+SELECT EXISTS (
+  SELECT FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r
+   WHERE pg_catalog.pg_stat_get_tuples_deleted(relid) > 0)`, t.OID).Scan(&hadDeletes)
+	if err != nil || !hadDeletes {
+		return false, err
+	}
 	isOld := "true"
 	if t.Created != "" {
 		isOld = replication.SQLName(t.Created) + " < pg_catalog.now() - interval '1 hour'"
 	}
-	err := c.conn.QueryRow(ctx, `
-SELECT EXISTS (
-  SELECT FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r
-   WHERE pg_catalog.pg_stat_get_tuples_deleted(relid) > 0)
-   AND NOT EXISTS (SELECT FROM `+t.SQL()+` WHERE `+isOld+`)`, t.OID).Scan(&early)
+	err = c.conn.QueryRow(ctx, "SELECT NOT EXISTS (SELECT FROM "+t.SQL()+" WHERE "+isOld+")").Scan(&early)
 	return early, err
 }
 

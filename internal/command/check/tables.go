@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/survey/identity"
 	"github.com/walrelay/walrelay/replication"
@@ -157,6 +158,7 @@ func (d *database) sampleRows(ctx context.Context) error {
 	if err := pgsession.Set(ctx, d.conn, pgsession.Settings{"statement_timeout": "3s"}); err != nil {
 		return fmt.Errorf("sample row sizes: %w", err)
 	}
+	defer pertable.Together(d.conn, replication.OIDs(d.preview.Tables))()
 	d.rowSizes = map[uint32]int{}
 	var skipped []string
 	deadline := time.Now().Add(sampleTime)
@@ -174,7 +176,7 @@ func (d *database) sampleRows(ctx context.Context) error {
 
 func (d *database) sampleTable(ctx context.Context, t replication.Table) error {
 	var columns, stored, sent []string
-	err := d.conn.QueryRow(ctx, `
+	err := pertable.Query(ctx, d.conn, `
 SELECT array_agg(a.attname::text) FROM pg_catalog.pg_class c JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid
  WHERE c.oid = $1 AND a.attlen = -1 AND NOT a.attisdropped
    AND has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(c.relnamespace, 'USAGE')

@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -64,10 +65,7 @@ func Suggest(ctx context.Context, conn *replication.Conn) (d Draft, err error) {
 	if len(tables) > 0 && !slices.ContainsFunc(tables, func(t replication.Table) bool { return t.Schema == "public" }) {
 		d.Tables = []string{"*.*"}
 	}
-	var oids []uint32
-	for _, t := range tables {
-		oids = append(oids, t.OID)
-	}
+	oids := replication.OIDs(tables)
 	relations, err := replication.Describe(ctx, conn, oids)
 	if err != nil {
 		return d, err
@@ -87,6 +85,7 @@ func Suggest(ctx context.Context, conn *replication.Conn) (d Draft, err error) {
 	}
 	d.entries = map[string]*Entry{}
 	typeOf := lookup.New(ctx, conn).Types(nil).Lookup
+	var candidates []*Table
 	for i, oid := range oids {
 		if relations[oid] == nil {
 			continue // dropped concurrently
@@ -101,14 +100,15 @@ func Suggest(ctx context.Context, conn *replication.Conn) (d Draft, err error) {
 			}
 		}
 		d.tables = append(d.tables, t)
-		if Recognize(t, false) == nil {
-			continue // most tables are not worth a query
+		if Recognize(t, false) != nil { // most tables are not worth a query
+			candidates = append(candidates, t)
 		}
-		e, err := d.read(ctx, conn, t)
-		if err != nil {
-			return d, err
-		}
-		if e.Passed == "" {
+	}
+	if err := d.read(ctx, conn, candidates); err != nil {
+		return d, err
+	}
+	for _, t := range candidates {
+		if e := d.entries[t.String()]; e.Passed == "" {
 			d.eventTables = append(d.eventTables, e.Table())
 		}
 	}
@@ -116,28 +116,34 @@ func Suggest(ctx context.Context, conn *replication.Conn) (d Draft, err error) {
 	return d, nil
 }
 
-// read looks at a table's constraints and rows, and makes its entry.
-func (d *Draft) read(ctx context.Context, conn *replication.Conn, t *Table) (*Entry, error) {
-	if err := t.readConstraints(ctx, conn); err != nil {
-		return nil, err
+// read looks at the constraints and rows of tables, and makes their entries.
+func (d *Draft) read(ctx context.Context, conn *replication.Conn, tables []*Table) error {
+	var oids []uint32
+	for _, t := range tables {
+		oids = append(oids, t.oid)
 	}
-	if err := t.readRows(ctx, conn); err != nil {
-		return nil, err
+	defer pertable.Together(conn, oids)()
+	for _, t := range tables {
+		if err := t.readConstraints(ctx, conn); err != nil {
+			return err
+		}
+		if err := t.readRows(ctx, conn); err != nil {
+			return err
+		}
+		d.entries[t.String()] = Recognize(t, true)
 	}
-	d.entries[t.String()] = Recognize(t, true)
-	return d.entries[t.String()], nil
+	return nil
 }
 
 // SetOutbox replaces the suggested outbox tables with the user's choice. It also excludes the tables that the file
 // must not select, so set Tables first.
 func (d *Draft) SetOutbox(ctx context.Context, conn *replication.Conn, names []string) error {
 	d.Outbox = names
-	for _, t := range d.tables {
-		if glob.Any(names, t.String()) && d.entries[t.String()] == nil {
-			if _, err := d.read(ctx, conn, t); err != nil {
-				return err
-			}
-		}
+	unread := slices.DeleteFunc(slices.Clone(d.tables), func(t *Table) bool {
+		return !glob.Any(names, t.String()) || d.entries[t.String()] != nil
+	})
+	if err := d.read(ctx, conn, unread); err != nil {
+		return err
 	}
 	d.recognizePatterns()
 	d.separateIDs()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/outboxname"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -80,28 +81,25 @@ var sqlString = regexp.MustCompile(`'([^']*)'`)
 
 // readConstraints adds NOT NULL, defaults and the texts of CHECK constraints.
 func (t *Table) readConstraints(ctx context.Context, conn *replication.Conn) error {
-	rows, err := conn.Query(ctx, `
+	rows := pertable.Query(ctx, conn, `
 SELECT a.attname::text, `+catalogsql.RejectsNull("a")+`, coalesce(pg_get_expr(d.adbin, d.adrelid), ''),
        coalesce((SELECT string_agg(pg_get_constraintdef(c.oid), ' ') FROM pg_catalog.pg_constraint c
                   WHERE c.conrelid = a.attrelid AND c.contype = 'c' AND c.conkey = ARRAY[a.attnum]), '')
   FROM pg_catalog.pg_attribute a
   LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
  WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped`, t.oid)
-	if err == nil {
-		var name, initial, checks string
-		var notNull bool
-		_, err = pgx.ForEachRow(rows, []any{&name, &notNull, &initial, &checks}, func() error {
-			if c := t.column(name); c != nil {
-				if c.NotNull = notNull; !strings.HasPrefix(initial, "NULL::") {
-					c.Default = initial
-				}
-				for _, m := range sqlString.FindAllStringSubmatch(checks, -1) {
-					c.Labels = append(c.Labels, m[1])
-				}
+	var name, initial, checks string
+	var notNull bool
+	err := rows.ForEach([]any{&name, &notNull, &initial, &checks}, func() {
+		if c := t.column(name); c != nil {
+			if c.NotNull = notNull; !strings.HasPrefix(initial, "NULL::") {
+				c.Default = initial
 			}
-			return nil
-		})
-	}
+			for _, m := range sqlString.FindAllStringSubmatch(checks, -1) {
+				c.Labels = append(c.Labels, m[1])
+			}
+		}
+	})
 	if err != nil {
 		return fmt.Errorf("read the columns of %s: %w", t, err)
 	}

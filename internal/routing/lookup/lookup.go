@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -117,6 +118,7 @@ func (l *Lookup) Outboxes(
 		}
 	}
 	r.Outboxes(outboxes)
+	defer pertable.Together(l.conn, slices.Collect(maps.Keys(outboxes)))()
 	for oid := range outboxes {
 		columns, err := replication.GeneratedColumns(ctx, l.conn, oid)
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -13,7 +14,7 @@ import (
 // they share none. pg_partman and pgslice leave the parent without a key, because it would need the partition column.
 func PartitionsKey(ctx context.Context, conn *replication.Conn, rel *replication.Relation) (key []int, err error) {
 	var names []string
-	err = conn.QueryRow(ctx, `
+	err = pertable.Query(ctx, conn, `
 SELECT CASE WHEN count(DISTINCT key) = 1 THEN min(key) END
   FROM (SELECT ARRAY(
           SELECT a.attname::text FROM pg_catalog.pg_index i JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid
