@@ -213,8 +213,13 @@ SELECT r.oid, n.nspname::text, r.relname::text, pg_catalog.pg_get_userbyid(r.rel
 // out, because they are published through their root.
 func Tables(ctx context.Context, conn *pgx.Conn) ([]Table, error) { return TablesWith(ctx, conn, nil) }
 
-// TablesWith is like Tables, but also lists the given partitions and tables of extensions.
+// TablesWith is like Tables, but also lists the given partitions and tables of extensions. While tables are read
+// together, the list is read once.
 func TablesWith(ctx context.Context, conn *pgx.Conn, partitions []uint32) ([]Table, error) {
+	listed := pertable.Shared[[]Table](conn, fmt.Sprint("tables with ", partitions))
+	if *listed != nil {
+		return slices.Clone(*listed), nil
+	}
 	tables, err := relist.Collect(ctx, conn, func(row pgx.CollectableRow) (Table, error) {
 		var (
 			t              Table
@@ -238,7 +243,8 @@ func TablesWith(ctx context.Context, conn *pgx.Conn, partitions []uint32) ([]Tab
 	slices.SortFunc(tables, func(a, b Table) int {
 		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Name, b.Name))
 	})
-	return tables, nil
+	*listed = tables
+	return slices.Clone(tables), nil
 }
 
 // obstacle returns the reason why updates of t cannot be published. leaf is a partition without a replica identity,

@@ -40,6 +40,7 @@ type Planner struct {
 	Unclaimed  func(oid uint32) bool // survey.Surveyor.IsUnclaimedOutbox; needed only if events wait
 	// Unfinished holds the outboxes that count as not created yet. It may be nil.
 	Unfinished *survey.UnfinishedOutboxes
+	Spared     outbox.Spared // by the migration that a dry run tries
 	// BlockedTopics cannot be used in this session. They are neither refilled nor audited, because the stream would wait
 	// for those rows.
 	BlockedTopics map[string]error
@@ -130,7 +131,10 @@ func (p *Planner) VerifyReadable(ctx context.Context, managed replication.Plan, 
 	if err != nil {
 		return err
 	}
-	tables = slices.DeleteFunc(tables, func(t snapshot.Table) bool { return !p.needsRead(t) || p.isUnfinished(t) })
+	tables = slices.DeleteFunc(tables, func(t snapshot.Table) bool {
+		isSpared := t.Outbox && p.Spared.Has(t.OID)
+		return !p.needsRead(t) || p.isUnfinished(t) || isSpared
+	})
 	refused, err := snapshot.Access(ctx, p.Conn, plan.OIDs(tables))
 	if err != nil {
 		return err

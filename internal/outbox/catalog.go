@@ -27,15 +27,18 @@ func (p Policies) Of(entry string) string {
 	return Keep
 }
 
-// relations describes the existing tables whose rows are marked or deleted.
-func (p Policies) relations(ctx context.Context, conn *replication.Conn) ([]*replication.Relation, error) {
+// relations describes the existing tables whose rows are marked or deleted. omits may be nil.
+func (p Policies) relations(
+	ctx context.Context, conn *replication.Conn, omits func(oid uint32, table string) bool,
+) ([]*replication.Relation, error) {
 	tables, err := replication.Tables(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
 	var oids []uint32
 	for _, t := range tables {
-		if p.Of(t.String()) != Keep {
+		isOmitted := omits != nil && omits(t.OID, t.String())
+		if p.Of(t.String()) != Keep && !isOmitted {
 			oids = append(oids, t.OID)
 		}
 	}
@@ -61,19 +64,16 @@ type Catalog struct {
 	Primary replication.Connector
 	// NewRouter returns a throwaway router, which recognises the columns of an outbox table.
 	NewRouter func() (*router.Router, error)
-	// Unfinished, if not nil, reports whether Targets must leave out a new table, because it has no events yet.
-	Unfinished func(oid uint32, table string) bool
+	// Omits, if not nil, reports whether Targets must leave out a table, such as a new one that has no events yet.
+	Omits func(oid uint32, table string) bool
 }
 
 // Targets returns the tables whose rows are marked or deleted. The error joins the reasons why others cannot be.
 func (c Catalog) Targets(ctx context.Context) ([]*Target, error) {
-	rels, err := c.Policies.relations(ctx, c.Conn)
+	rels, err := c.Policies.relations(ctx, c.Conn, c.Omits)
 	if err != nil {
 		return nil, err
 	}
-	rels = slices.DeleteFunc(rels, func(rel *replication.Relation) bool {
-		return c.Unfinished != nil && c.Unfinished(rel.OID, rel.Schema+"."+rel.Name)
-	})
 	return c.targets(ctx, rels, func(rel *replication.Relation) string { return rel.Schema + "." + rel.Name })
 }
 
@@ -167,7 +167,7 @@ func (c Config) Tables(ctx context.Context, conn *replication.Conn) ([]Table, er
 func readTables(
 	ctx context.Context, conn *replication.Conn, policies Policies, c Config,
 ) (tables []Table, invalid map[string]error, err error) {
-	rels, err := policies.relations(ctx, conn)
+	rels, err := policies.relations(ctx, conn, nil)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
@@ -14,8 +15,9 @@ import (
 // DryRun runs the checks of a start. It locks no rows.
 type DryRun struct {
 	Poller *Poller
-	mapped *mapping.Book // by the last call of Tables outside a transaction
-	admin  *kafka.Client // of the last call of Facts, or nil
+	mapped *mapping.Book       // by the last call of Tables outside a transaction
+	admin  *kafka.Client       // of the last call of Facts, or nil
+	tables []replication.Table // of the last call of Tables
 }
 
 // Facts describes the database. Its checkpoint has only the stored mappings. store may be nil.
@@ -43,11 +45,16 @@ func (d *DryRun) Tables(
 	} else if d.mapped != nil && d.Poller.o.EventsWait {
 		s.mappings = d.mapped.Copy()
 	}
+	if s.spared, err = outbox.FindSpared(ctx, conn); err != nil {
+		return p, err
+	}
 	err = s.inspect(ctx)
+	p.Tables = slices.DeleteFunc(slices.Clone(d.tables), func(t replication.Table) bool { return !s.spared.Has(t.OID) })
 	p.Warnings = slices.DeleteFunc(s.setupWarnings(), problem.Problem.IsNote) // check judges the order by itself
 	for _, t := range s.tables {
 		rel := t.relation
 		p.Tables = append(p.Tables, replication.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name})
 	}
+	d.tables = p.Tables
 	return p, err
 }

@@ -120,12 +120,15 @@ func (s *session) inspect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer pertable.Together(s.conn, f.oids)()
+	defer pertable.Together(s.conn, slices.DeleteFunc(slices.Clone(f.oids), s.spared.Has))()
 	s.router = f.router
 	s.warnUnmatched(f.outboxes)
 	var problems []error
 	for i, o := range f.outboxes {
 		rel := f.relations[i]
+		if rel != nil && s.spared.Has(rel.OID) {
+			continue
+		}
 		isNew := rel != nil && !s.mappings.Has(rel.OID)
 		t, err := pgsession.Get(ctx, s.conn, func() (*table, error) { return s.inspectTable(ctx, &f, o, rel) })
 		if err != nil {

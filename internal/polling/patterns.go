@@ -29,15 +29,19 @@ func (p *Poller) findTables(ctx context.Context, conn *replication.Conn) (list [
 	for _, o := range p.o.Outbox {
 		entries[o.name()] = o
 	}
-	for _, o := range p.o.Outbox {
-		before := len(list)
-		for _, t := range all {
-			if entry, ok := glob.Lookup(entries, t.String()); ok && entry == o {
-				entry.Schema, entry.Table = t.Schema, t.Name
-				list, oids = append(list, entry), append(oids, t.OID)
-			}
+	matches := map[Outbox][]replication.Table{}
+	for _, t := range all {
+		if entry, ok := glob.Lookup(entries, t.String()); ok {
+			matches[entry] = append(matches[entry], t)
 		}
-		if len(list) == before && !o.isPattern() {
+	}
+	for _, o := range p.o.Outbox {
+		for _, t := range matches[o] {
+			entry := o
+			entry.Schema, entry.Table = t.Schema, t.Name
+			list, oids = append(list, entry), append(oids, t.OID)
+		}
+		if matches[o] == nil && !o.isPattern() {
 			list, oids = append(list, o), append(oids, 0)
 		}
 	}
@@ -88,10 +92,13 @@ func (s *session) checkPatterns(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	polled := make(map[Outbox]bool, len(s.tables))
+	for _, t := range s.tables {
+		polled[t.Outbox] = true
+	}
 	for _, o := range list {
-		isPolled := slices.ContainsFunc(s.tables, func(t *table) bool { return t.Outbox == o })
 		hasName := func(rel *replication.Relation) bool { return rel.Schema+"."+rel.Name == o.name() }
-		if !isPolled && !slices.ContainsFunc(s.unfinished, hasName) {
+		if !polled[o] && !slices.ContainsFunc(s.unfinished, hasName) {
 			return fmt.Errorf("%w: %s is new", errAltered, o.name())
 		}
 	}

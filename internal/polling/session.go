@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
@@ -47,6 +48,7 @@ type session struct {
 	listedAt     time.Time         // when the tables of patterns were last listed
 
 	unfinished []*replication.Relation // see excuseUnfinished
+	spared     outbox.Spared           // by the migration that a dry run tries
 
 	topicTime   time.Duration    // for which the current round has waited for topics
 	topicErrors map[string]error // of awaitTopic, until a row needs the topic

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/survey"
@@ -98,6 +99,11 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 	}
 	s := trial.session(ctx, conn)
 	s.facts, s.store = f, d.store
+	spared, err := outbox.FindSpared(ctx, conn)
+	if err != nil {
+		return survey.Preview{}, err
+	}
+	s.spared = spared
 	migrated := conn.PgConn().TxStatus() == 'T'
 	// A database in CI has no checkpoint. In production, the connector has mapped the outboxes before the migration.
 	if book := s.mappings(); !migrated {
@@ -114,7 +120,7 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 	}
 	in := s.surveyInput()
 	in.AllReasons, in.CheckTopics, in.Identified = true, nil, identified
-	in.Migrated, in.Before, in.Mappings = migrated, d.started, s.mappings()
+	in.Migrated, in.Before, in.Mappings, in.Spared = migrated, d.started, s.mappings(), spared
 	v, err := s.surveyor.Run(ctx, in)
 	if err != nil {
 		return survey.Preview{}, err

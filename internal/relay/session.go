@@ -33,6 +33,7 @@ type session struct {
 	facts       replication.Facts
 	system      replication.System // of the server that streams
 	serverStart time.Time
+	spared      outbox.Spared // by the migration that a dry run tries
 	// historyErr is why the timeline history is unreadable. It matters only if the checkpoint is on another timeline.
 	historyErr error
 	created    bool // this session created the slot

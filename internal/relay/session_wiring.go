@@ -52,13 +52,14 @@ func (s *session) planner() *capture.Planner {
 		SkipsAttached: s.facts.Database.Version < 150000, KeepsSchemaName: s.facts.Database.Version < 160000,
 		Checkpoint: s.facts.Checkpoint, Creation: s.creation, Logger: s.log,
 		EventsWait: s.o.EventsWait, Unclaimed: s.surveyor.IsUnclaimedOutbox, BlockedTopics: s.blocked,
-		Unfinished: s.surveyor.Unfinished(),
+		Unfinished: s.surveyor.Unfinished(), Spared: s.spared,
 	}
 }
 
 func (s *session) outboxCatalog() outbox.Catalog {
 	c := outbox.Catalog{Policies: s.o.After, Conn: s.conn, NewRouter: s.trialRouters()}
-	c.Unfinished = s.surveyor.Unfinished().Has
+	unfinished, spared := s.surveyor.Unfinished(), s.spared
+	c.Omits = func(oid uint32, table string) bool { return unfinished.Has(oid, table) || spared.Has(oid) }
 	if s.o.Snapshot.PrimaryDSN != "" {
 		c.Primary = s.o.ConnectPrimary
 	}

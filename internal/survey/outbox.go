@@ -28,12 +28,10 @@ func (s *Surveyor) verifyOutboxes(
 	ctx context.Context, v *Result, tables []replication.Table,
 ) (problems []error, err error) {
 	s.markWarnings = nil
-	var oids []uint32
-	for _, t := range tables {
-		if s.isOutbox(t) && !s.unfinished.Has(t.OID, t.String()) {
-			oids = append(oids, t.OID)
-		}
-	}
+	tables = slices.DeleteFunc(slices.Clone(tables), func(t replication.Table) bool {
+		return !s.isOutbox(t) || s.unfinished.Has(t.OID, t.String())
+	})
+	oids := slices.DeleteFunc(replication.OIDs(tables), v.in.Spared.Has)
 	if len(oids) == 0 {
 		return nil, nil
 	}
@@ -50,7 +48,7 @@ func (s *Surveyor) verifyOutboxes(
 	for _, t := range tables {
 		rel := described[t.OID]
 		if rel == nil {
-			continue // not an outbox, or dropped concurrently
+			continue // spared, or dropped concurrently
 		}
 		recognised, err := trial.Check(rel, true)
 		for _, note := range mappings.Notes(t.OID) {
@@ -84,6 +82,9 @@ func (s *Surveyor) verifyOutboxes(
 		}
 	}
 	s.outboxesLogged = true
+	if numbered, err = withSpared(ctx, v, trial, tables, numbered); err != nil {
+		return nil, err
+	}
 	collisions, err := idWarnings(ctx, v, numbered)
 	s.markWarnings = append(s.markWarnings, collisions...)
 	return problems, err

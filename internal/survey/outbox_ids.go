@@ -12,7 +12,9 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/template"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/outbox"
 )
 
@@ -33,6 +35,35 @@ func appendIfNumbered(
 	}
 	topic := TopicShape(cmp.Or(o.Topic, "outbox.event.{aggregate_type}"), rel.Schema, rel.Name)
 	return append(list, numberedOutbox{rel, id, cmp.Or(o.Route.Replacement, topic)})
+}
+
+// withSpared adds the numbered outboxes that a migration has spared, because another one may collide with them.
+func withSpared(
+	ctx context.Context, v *Result, trial *router.Router, tables []replication.Table, list []numberedOutbox,
+) ([]numberedOutbox, error) {
+	spared := slices.DeleteFunc(replication.OIDs(tables), func(oid uint32) bool { return !v.in.Spared.Has(oid) })
+	if len(list) == 0 || len(spared) == 0 {
+		return list, nil
+	}
+	defer pertable.Together(v.in.Conn, spared)()
+	described, err := replication.Describe(ctx, v.in.Conn, spared)
+	if err != nil {
+		return nil, err
+	}
+	for _, rel := range described {
+		if _, misfit := trial.Check(rel, true); misfit != nil { // it was reported before the migration
+			continue
+		}
+		columns, err := trial.OutboxColumns(rel)
+		if err != nil {
+			return nil, err
+		}
+		list = appendIfNumbered(list, rel, columns.EventID, trial.OutboxEntry(rel))
+	}
+	slices.SortFunc(list, func(a, b numberedOutbox) int {
+		return cmp.Or(cmp.Compare(a.rel.Schema, b.rel.Schema), cmp.Compare(a.rel.Name, b.rel.Name))
+	})
+	return list, nil
 }
 
 // TopicShape returns an outbox's topic template without the names of its columns. Outboxes with the same shape can have

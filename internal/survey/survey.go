@@ -68,6 +68,7 @@ type Input struct {
 	// transaction. It stands in for a missing Checkpoint, so that new tables and columns count as new.
 	Migrated bool
 	Before   checkpoint.Checkpoint
+	Spared   outbox.Spared // by that migration
 }
 
 // Result is the outcome of a survey.

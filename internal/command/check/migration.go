@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
@@ -53,12 +54,13 @@ type trial struct {
 	facts replication.Facts
 	// asConnector switches to the connector's role, or to the session's if that is not allowed.
 	asConnector string
-	marks       bool            // outbox rows; those rights are only known for the current role
-	forecast    *forecast       // nil with source.mode: polling
-	truncated   map[uint32]bool // by OID
-	migrated    survey.Preview  // the tables that are new, or have another name or no key any more
-	mappings    *mapping.Book   // of the outboxes; it follows their columns through the migration
-	inexact     bool            // a statement could not run as it is written
+	marks       bool                             // outbox rows; those rights are only known for the current role
+	forecast    *forecast                        // nil with source.mode: polling
+	truncated   map[uint32]bool                  // by OID
+	migrated    survey.Preview                   // the tables that are new, or have another name or no key any more
+	mappings    *mapping.Book                    // of the outboxes; it follows their columns through the migration
+	before      map[uint32]*replication.Relation // the tables before the migration, by OID
+	inexact     bool                             // a statement could not run as it is written
 }
 
 // schema is the state that is compared before and after a migration.
@@ -145,6 +147,7 @@ func (t *trial) run(ctx context.Context, m *Migration, statements []statement) (
 	if err != nil {
 		return err
 	}
+	t.before = before.relations
 	inspection := max(minInspection, inspectionFactor*time.Since(began))
 	left, err := t.migrate(ctx, m.Timeout, statements)
 	if err != nil {
@@ -312,6 +315,10 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	}
 	defer pertable.Together(t.conn, nil)() // the surveys share what they read
 	s.area = areaMigration
+	spared, err := outbox.FindSpared(ctx, t.conn)
+	if err != nil {
+		return s, err
+	}
 	p, err := t.o.Start.Tables(ctx, t.conn, t.facts)
 	if replication.HasCode(err, replication.CodeQueryCanceled) {
 		return s, err // the time limit says nothing about the tables
@@ -321,12 +328,11 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	if t.conn.PgConn().TxStatus() == 'E' && ctx.Err() == nil {
 		return s, nil // a statement of the connector has failed, and the findings explain why
 	}
-	var oids []uint32
-	for _, table := range p.Tables {
-		oids = append(oids, table.OID)
-	}
 	s.preview = p
-	s.relations, err = replication.Describe(ctx, t.conn, oids)
+	affected := slices.DeleteFunc(slices.Clone(p.Tables), func(table replication.Table) bool {
+		return t.o.isOutbox(table.String()) && spared.Has(table.OID) && t.before[table.OID] != nil
+	})
+	s.relations, err = t.describe(ctx, p.Tables, affected)
 	if err == nil && t.forecast != nil {
 		err = t.forecast.poll(ctx, t.conn, p, s.relations)
 	}
@@ -337,10 +343,28 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 		err = s.checkKeySchemas(ctx, t.conn, t.o, t.facts.Database.Role, p)
 	}
 	if err == nil {
-		err = t.checkSwaps(ctx, &s)
+		err = t.checkSwaps(ctx, &s, affected)
 	}
 	if err == nil {
 		s.firstStart, err = t.readFirstStart(ctx)
 	}
 	return s, errors.Join(ctx.Err(), err)
+}
+
+// describe reads the affected tables. The others are as they were before the migration.
+func (t *trial) describe(
+	ctx context.Context, tables, affected []replication.Table,
+) (map[uint32]*replication.Relation, error) {
+	relations := make(map[uint32]*replication.Relation, len(tables))
+	for _, table := range tables {
+		relations[table.OID] = t.before[table.OID]
+	}
+	described, err := replication.Describe(ctx, t.conn, replication.OIDs(affected))
+	if err != nil {
+		return nil, err
+	}
+	for _, table := range affected {
+		relations[table.OID] = described[table.OID]
+	}
+	return relations, nil
 }

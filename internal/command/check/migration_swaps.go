@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -26,12 +27,13 @@ SELECT CASE WHEN used.atthasdef OR used.attidentity <> '' THEN $4 ELSE NOT ` + c
 
 // checkSwaps finds the outboxes whose events use a renamed column, while new rows fill the column with its former name.
 // No such row can be delivered.
-func (t *trial) checkSwaps(ctx context.Context, s *schema) error {
+func (t *trial) checkSwaps(ctx context.Context, s *schema, tables []replication.Table) error {
+	defer pertable.Together(t.conn, replication.OIDs(tables))()
 	r, err := routing.NewStatic(routing.Input{Options: t.o.Router, Lookup: lookup.New(ctx, t.conn), Mappings: t.mappings})
 	if err != nil {
 		return err
 	}
-	for _, table := range s.preview.Tables {
+	for _, table := range tables {
 		rel := s.relations[table.OID]
 		if rel == nil || !t.o.isOutbox(table.String()) {
 			continue
