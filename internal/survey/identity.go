@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -80,7 +81,6 @@ func (s *Surveyor) checkIdentity(ctx context.Context, v *Result) (found []SetAsi
 
 // uniqueIndex is an index that PostgreSQL accepts as a replica identity, and whose columns the stream sends.
 type uniqueIndex struct {
-	Table   uint32
 	Primary bool
 	Columns []string
 	// Tree lists the index itself, and the attached indexes of the table's partitions.
@@ -89,8 +89,8 @@ type uniqueIndex struct {
 
 // usableIndexes returns the indexes of each table, best first. It takes no locks.
 func usableIndexes(ctx context.Context, conn *replication.Conn, tables []uint32) (map[uint32][]uniqueIndex, error) {
-	rows := catalogsql.Query(ctx, conn, `
-SELECT i.indrelid, i.indisprimary, k.columns,
+	sql := `
+SELECT i.indisprimary, k.columns,
        (WITH RECURSIVE tree (oid) AS (
           SELECT i.indexrelid UNION SELECT h.inhrelid FROM pg_catalog.pg_inherits h JOIN tree ON h.inhparent = tree.oid)
         SELECT json_agg(json_build_object('Schema', n.nspname, 'Table', l.relname, 'Index', x.relname))
@@ -101,17 +101,20 @@ SELECT i.indrelid, i.indisprimary, k.columns,
  CROSS JOIN LATERAL (
        SELECT array_agg(a.attname::text) AS columns FROM pg_catalog.pg_attribute a
         WHERE a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
-          AND `+catalogsql.HasNoNull("a")+` AND a.attgenerated = '') k
- WHERE i.indrelid = ANY ($1) AND `+catalogsql.UniqueIndex+` AND NOT i.indisexclusion AND i.indexprs IS NULL
+          AND ` + catalogsql.HasNoNull("a") + ` AND a.attgenerated = '') k
+ WHERE i.indrelid = $1 AND ` + catalogsql.UniqueIndex + ` AND NOT i.indisexclusion AND i.indexprs IS NULL
    AND cardinality(k.columns) = i.indnkeyatts
- ORDER BY i.indisreplident DESC, i.indisprimary DESC, i.indnkeyatts, i.indexrelid`, tables)
-	list, err := pgx.CollectRows(rows, pgx.RowToStructByPos[uniqueIndex])
-	if err != nil {
-		return nil, fmt.Errorf("read unique indexes: %w", err)
-	}
+ ORDER BY i.indisreplident DESC, i.indisprimary DESC, i.indnkeyatts, i.indexrelid`
+	defer pertable.Together(conn, tables)()
 	byTable := map[uint32][]uniqueIndex{}
-	for _, i := range list {
-		byTable[i.Table] = append(byTable[i.Table], i)
+	for _, oid := range tables {
+		var i uniqueIndex
+		err := pertable.Query(ctx, conn, sql, oid).ForEach([]any{&i.Primary, &i.Columns, &i.Tree}, func() {
+			byTable[oid], i = append(byTable[oid], i), uniqueIndex{}
+		})
+		if err != nil {
+			return nil, fmt.Errorf("read unique indexes: %w", err)
+		}
 	}
 	return byTable, nil
 }

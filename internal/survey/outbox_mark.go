@@ -46,9 +46,16 @@ func (s *Surveyor) verifyMark(ctx context.Context, v *Result, t outbox.Table) er
 
 // knowsOutbox reports whether the connector has run with an outbox, or with another table of its pattern.
 func (s *Surveyor) knowsOutbox(cp checkpoint.Checkpoint, t outbox.Table) bool {
+	table := t.String()
+	if cp.Members[table].Outbox { // the usual case needs no search
+		return true
+	}
+	entries := slices.DeleteFunc(slices.Clone(s.o.Publications.Outbox), func(entry string) bool {
+		return !glob.Covers(entry, table)
+	})
 	for name, m := range cp.Members {
-		coversBoth := func(entry string) bool { return glob.Covers(entry, name) && glob.Covers(entry, t.String()) }
-		if m.Outbox && (m.OID == t.OID || slices.ContainsFunc(s.o.Publications.Outbox, coversBoth)) {
+		isRelated := m.OID == t.OID || glob.Any(entries, name)
+		if m.Outbox && isRelated {
 			return true
 		}
 	}

@@ -15,8 +15,10 @@ func list(names string) Names { return strings.Fields(names) }
 
 // Fold returns name in lower case and without separators, so that aggregate_id equals aggregateId.
 func Fold(name string) string {
-	return strings.NewReplacer("_", "", "-", "", " ", "").Replace(strings.ToLower(name))
+	return separators.Replace(strings.ToLower(name))
 }
+
+var separators = strings.NewReplacer("_", "", "-", "", " ", "")
 
 // Rank returns the position of name in n, or -1.
 func (n Names) Rank(name string) int { return slices.Index(n, Fold(name)) }

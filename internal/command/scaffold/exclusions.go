@@ -41,6 +41,9 @@ func (d *Draft) excludeOutboxes() {
 // isTemplate reports whether pg_partman has made a table as the template for the partitions of another. The extension
 // can be in any schema.
 func (d *Draft) isTemplate(table string) bool {
+	if !strings.Contains(table, ".template_") {
+		return false
+	}
 	return strings.HasPrefix(table, "partman.template_") || slices.ContainsFunc(d.tables, func(parent *Table) bool {
 		return strings.HasSuffix(table, fmt.Sprintf(".%.63s", "template_"+parent.Schema+"_"+parent.Name))
 	})
