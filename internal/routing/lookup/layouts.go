@@ -14,13 +14,15 @@ func (l *Lookup) Layouts(oids []uint32) (map[uint32][]string, error) {
 	defer pertable.Together(l.conn, oids)()
 	layouts := map[uint32][]string{}
 	for _, oid := range oids {
-		var name string
+		var names []string
 		err := pertable.Query(ctx, l.conn, `
-SELECT CASE WHEN attisdropped THEN '' ELSE attname::text END FROM pg_catalog.pg_attribute
- WHERE attrelid = $1 AND attnum > 0 ORDER BY attnum`, oid).
-			ForEach([]any{&name}, func() { layouts[oid] = append(layouts[oid], name) })
+SELECT array_agg(CASE WHEN attisdropped THEN '' ELSE attname::text END ORDER BY attnum) FROM pg_catalog.pg_attribute
+ WHERE attrelid = $1 AND attnum > 0`, oid).Scan(&names)
 		if err != nil {
 			return nil, fmt.Errorf("read the columns of outbox tables: %w", err)
+		}
+		if names != nil {
+			layouts[oid] = names
 		}
 	}
 	return layouts, nil
