@@ -154,7 +154,7 @@ func (v *validator) columns(c Config, path, table string) {
 	v.columnsOf(path, c.Source.Columns[table], c.Source.Keys[table])
 	switch {
 	case glob.IsPattern(table): // it may match other tables too
-	case c.IsOutbox(table):
+	case v.outboxes.Any(table):
 		v.report(path, "", "is an outbox table; masks and exclusions do not apply to events",
 			"keep sensitive data out of the topic, key, headers and payload")
 	case v.isUnknown(c, table):
@@ -168,8 +168,8 @@ func (v *validator) columns(c Config, path, table string) {
 // keeps its entries: they still protect its copies, and apply when it is selected again.
 func (v *validator) isUnknown(c Config, table string) bool {
 	schema, name, _ := strings.Cut(table, ".")
-	return !c.Source.Capture(schema, name) && !c.Source.Tables.Excludes(schema, name) &&
-		!v.reportedWithin("source.tables")
+	s := Source{SignalTable: c.Source.SignalTable, Tables: v.tables.For(table)}
+	return !s.Capture(schema, name) && !s.Tables.Excludes(schema, name) && !v.reportedWithin("source.tables")
 }
 
 // tableEntry checks a key of a mapping by table, which is a name or a pattern.

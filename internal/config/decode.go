@@ -223,6 +223,9 @@ func (d *decoder) entries(n *yaml.Node, path string, t reflect.Type) ([]entry, b
 // reportUnknown reports an unknown key in the mapping at path. It shows the value only if neither the suggested key
 // nor any sibling key holds a secret.
 func (d *decoder) reportUnknown(e entry, path string, v reflect.Value) {
+	if d.problems.isFull() {
+		return
+	}
 	p := Problem{Path: join(path, e.key), Line: e.line, Reason: "unknown key"}
 	var siblings []string
 	secretNear := false
@@ -337,14 +340,15 @@ func (d *decoder) groups(n *yaml.Node, path string, v reflect.Value) {
 		return
 	}
 	list := reflect.MakeSlice(v.Type(), len(items), len(items))
+	defaults := d.table.defaultOf(path+"[]", v.Type().Elem())
 	for i, item := range items {
-		list.Index(i).Set(d.table.defaultOf(path+"[]", v.Type().Elem()))
+		list.Index(i).Set(defaults)
 		d.value(item, fmt.Sprintf("%s[%d]", path, i), list.Index(i))
 	}
 	v.Set(list)
 }
 
-// maxItems limits a list. An element may decode to a large struct, and validation compares it with all others.
+// maxItems limits a list. An element may decode to a large struct.
 const maxItems = 100_000
 
 // items returns the elements of a sequence and records their locations. Null counts as empty, as for mappings.

@@ -1,23 +1,23 @@
 package config
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
 
-// lineBreak matches what the parser counts as the end of a line.
-var lineBreak = regexp.MustCompile(`\r\n|[\r\n\x{85}\x{2028}\x{2029}]`)
+// lineEnds replaces what the parser counts as the end of a line.
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u0085", "\n", "\u2028", "\n", "\u2029", "\n")
 
 // restoreBareTags gives a node its tag back if that is a lone "!". The parser drops such a tag without a trace, so
 // "- ! public.salaries" would select the table. But a node's position is that of its tag, or of an anchor before it.
 func restoreBareTags(root *yaml.Node, data []byte) {
 	lines := map[int][]rune{}
-	for i, line := range lineBreak.Split(string(data), -1) {
-		if strings.Contains(line, "!") {
-			lines[i+1] = []rune(line)
+	number := 0
+	for line := range strings.SplitSeq(lineEnds.Replace(string(data)), "\n") {
+		if number++; strings.Contains(line, "!") {
+			lines[number] = []rune(line)
 		}
 	}
 	var visit func(n *yaml.Node)

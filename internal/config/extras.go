@@ -53,9 +53,9 @@ func (s Source) UnlistedTables() func(schema, table string) bool {
 	if s.Unlisted != unlistedWarn {
 		return nil
 	}
-	return func(schema, table string) bool {
-		return !s.Tables.Explicit(schema, table) && !isWorkingCopy(schema, table)
-	}
+	return s.Tables.Indexed(func(g Globs, schema, table string) bool {
+		return !g.Explicit(schema, table) && !isWorkingCopy(schema, table)
+	})
 }
 
 // contextPrefix validates source.context-prefix.
@@ -68,7 +68,7 @@ func (v *validator) contextPrefix(c Config) {
 
 // overrideColumns validates the keys of an override that name columns.
 func (v *validator) overrideColumns(c Config, path, table string, o Override) {
-	if c.IsOutbox(table) && len(o.Headers)+len(o.PartitionBy) > 0 {
+	if v.outboxes.Any(table) && len(o.Headers)+len(o.PartitionBy) > 0 {
 		v.report(path, "", "is an outbox table, whose entry has the headers and partitions of its events",
 			"set headers, key or partition in its outbox entry")
 	}

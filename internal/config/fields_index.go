@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -33,9 +32,14 @@ func newTable() table {
 func (t table) at(path string) spec { return t.byPath[specPath(path)] }
 
 // specPath removes the list indexes from path: outbox[3].table becomes outbox[].table.
-func specPath(path string) string { return listIndex.ReplaceAllLiteralString(path, "[]") }
-
-var listIndex = regexp.MustCompile(`\[[^\]]*\]?`)
+func specPath(path string) string {
+	before, rest, found := strings.Cut(path, "[")
+	if !found {
+		return path
+	}
+	_, after, _ := strings.Cut(rest, "]")
+	return before + "[]" + specPath(after)
+}
 
 // bounds parses min and max as values of type t.
 func (s spec) bounds(t reflect.Type) (low, high int64) {

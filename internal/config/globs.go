@@ -36,6 +36,12 @@ func (g Globs) Excludes(schema, table string) bool {
 	})
 }
 
+// Indexed returns a method such as Match as a function whose time does not grow with the names in the list.
+func (g Globs) Indexed(method func(g Globs, schema, table string) bool) func(schema, table string) bool {
+	index := glob.NewIndex(g)
+	return func(schema, table string) bool { return method(index.For(schema+"."+table), schema, table) }
+}
+
 // selects reports whether an including pattern matches, and no excluding one.
 func selects(patterns []string, matches func(pattern string) bool) (matched bool) {
 	for _, p := range patterns {

@@ -63,7 +63,7 @@ func (v *validator) overrides(c Config) {
 	inheritsProblem := v.reportedWithin("topics.config") || v.reported("topics.replication-factor")
 	for _, table := range slices.Sorted(maps.Keys(c.Topics.Overrides)) {
 		path, o := join("topics.overrides", table), c.Topics.Overrides[table]
-		if !c.IsOutbox(table) {
+		if !v.outboxes.Any(table) {
 			v.plainTable(c, path, table, "")
 		} else if o.Topic != "" {
 			v.report(path, "", "is an outbox table, whose entry names its topics", "set topic in its outbox entry")
@@ -89,7 +89,7 @@ func (v *validator) overrides(c Config) {
 func (v *validator) plainTable(c Config, path, table, outboxRemedy string) {
 	v.tableEntry(path, table)
 	switch {
-	case c.IsOutbox(table):
+	case v.outboxes.Any(table):
 		v.report(path, "", "is an outbox table", outboxRemedy)
 	case glob.IsPattern(table): // its tables may come later
 	case v.isUnknown(c, table):

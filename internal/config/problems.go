@@ -65,9 +65,12 @@ func (p *Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
+// isFull reports whether add ignores further problems.
+func (p *Problems) isFull() bool { return len(p.list) > maxProblems }
+
 // add appends a problem. It escapes line breaks to keep each problem on one line.
 func (p *Problems) add(q Problem) {
-	if len(p.list) > maxProblems {
+	if p.isFull() {
 		return
 	} else if len(p.list) == maxProblems {
 		q = Problem{Reason: "further problems are not listed", Remedy: "correct those above first"}
@@ -87,6 +90,9 @@ func (p *Problems) suppress(path string) {
 
 // reported reports whether there is already a problem at path or at one of its parents.
 func (p *Problems) reported(path string) bool {
+	if p.isFull() { // so a long file is not searched for each of its values
+		return true
+	}
 	for c := range p.suppressed {
 		if c == path || inside(path, c) {
 			return true

@@ -20,6 +20,13 @@ func (s Source) Explicit(schema, table string) bool {
 	return s.isSignalTable(schema, table) || s.Tables.Explicit(schema, table)
 }
 
+// Indexed returns a method such as Capture as a function whose time does not grow with the names in Tables.
+func (s Source) Indexed(method func(s Source, schema, table string) bool) func(schema, table string) bool {
+	return s.Tables.Indexed(func(few Globs, schema, table string) bool {
+		return method(Source{SignalTable: s.SignalTable, Tables: few}, schema, table)
+	})
+}
+
 func (s Source) isSignalTable(schema, table string) bool {
 	signalSchema, signalTable, _ := strings.Cut(s.SignalTable, ".")
 	return schema == signalSchema && table == signalTable

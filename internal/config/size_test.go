@@ -39,3 +39,39 @@ func TestAFileCanListEveryColumnOf10000Tables(t *testing.T) {
 		t.Errorf("the file has %d entries", len(c.Source.Columns))
 	}
 }
+
+// listingEachTable returns a file in which every key that can name a table does so for n tables, beside n outboxes.
+func listingEachTable(n int) string {
+	each := func(format string) string {
+		var lines strings.Builder
+		for i := range n {
+			fmt.Fprintf(&lines, "\n    "+format, i)
+		}
+		return lines.String()
+	}
+	return "name: shop\nkafka: {brokers: ['kafka:9092']}\nsource:\n  dsn: postgres://db/shop" +
+		"\n  tables:" + each("- public.t%d") +
+		"\n  columns:" + each("public.t%d: {exclude: [note], mask: {email: sha256}}") +
+		"\n  keys:" + each("public.t%d: [id]") +
+		"\n  rows:" + each("public.t%d: id > 0") +
+		"\n  skip-unchanged:" + each("public.t%d: {ignore: [seen]}") +
+		"\n  dropped-partitions:" + each("public.t%d: keep") +
+		"\n  replica-identity:" + each("public.t%d: full") +
+		"\nsnapshot:\n  exclude:" + each("- public.t%d") +
+		"\n  rows:" + each("public.t%d: id > 0") +
+		"\ntopics:\n  overrides:" + each("public.t%d: {partitions: 2}") +
+		"\noutbox:" + each("- {table: tenant_%d.outbox, after: mark, topic: events}")
+}
+
+func BenchmarkParse(b *testing.B) {
+	for _, tables := range []int{1000, 10_000} {
+		b.Run(fmt.Sprint(tables), func(b *testing.B) {
+			text := []byte(listingEachTable(tables))
+			for b.Loop() {
+				if _, err := Parse(text, lookup(nil), noFile); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/glob"
 )
 
 // Validate checks the whole configuration and returns a *Problems, or nil. Load and Parse already validate. For a
@@ -28,6 +30,8 @@ type validator struct {
 	// prefix is the value of {prefix}. reserved maps the topics that events must not use to their descriptions.
 	prefix   string
 	reserved map[string]string
+
+	tables, outboxes glob.Index // source.tables, and the tables of the outbox entries
 }
 
 func (c Config) validate(p *Problems, at func(string) location) {
@@ -36,6 +40,7 @@ func (c Config) validate(p *Problems, at func(string) location) {
 		strings.ReplaceAll(c.DeadLetter.Topic, "{prefix}",
 			c.Topics.Prefix): "the dead-letter topic, which holds only dead letters",
 	}}
+	v.tables, v.outboxes = glob.NewIndex(c.Source.Tables), c.OutboxIndex()
 	v.checkSpecs("", reflect.ValueOf(c))
 	v.name(c)
 	v.source(c)
@@ -43,9 +48,7 @@ func (c Config) validate(p *Problems, at func(string) location) {
 	v.mode(c)
 	v.notices(c.Topics)
 	v.debeziumMetadata(c)
-	for i, o := range c.Outbox {
-		v.outbox(fmt.Sprintf("outbox[%d]", i), o, c.Outbox[:i])
-	}
+	v.outboxEntries(c.Outbox)
 	v.topics(c)
 	v.kafka(c)
 	v.limits(c)
@@ -259,13 +262,14 @@ func (v *validator) tableName(path, name string) {
 
 // distinct reports empty and repeated elements of a list.
 func (v *validator) distinct(path string, list []string, what string) {
+	seen := make(map[string]bool, len(list))
 	for i, s := range list {
-		at := fmt.Sprintf("%s[%d]", path, i)
 		if s == "" {
-			v.report(at, `""`, "is empty", "write the "+what+"'s name")
-		} else if slices.Contains(list[:i], s) {
-			v.report(at, s, "is in the list already", "keep one of the two")
+			v.report(fmt.Sprintf("%s[%d]", path, i), `""`, "is empty", "write the "+what+"'s name")
+		} else if seen[s] {
+			v.report(fmt.Sprintf("%s[%d]", path, i), s, "is in the list already", "keep one of the two")
 		}
+		seen[s] = true
 	}
 }
 

@@ -21,7 +21,24 @@ func outboxRoles() []string {
 	}
 }
 
-func (v *validator) outbox(path string, o Outbox, before []Outbox) {
+func (v *validator) outboxEntries(entries []Outbox) {
+	byPrefix, byTable := map[string]string{}, map[string]string{} // the path of the first entry
+	for i, o := range entries {
+		path := fmt.Sprintf("outbox[%d]", i)
+		v.outboxSource(path, o)
+		if first := byPrefix[o.Prefix]; o.Prefix != "" && first != "" {
+			v.report(path+".message-prefix", o.Prefix, "is in "+first+" already", "keep one entry per prefix")
+		}
+		if first := byTable[o.Table]; o.Table != "" && first != "" {
+			v.report(path+".table", o.Table, "is in "+first+" already", "keep one entry per table")
+		}
+		byPrefix[o.Prefix], byTable[o.Table] = cmp.Or(byPrefix[o.Prefix], path), cmp.Or(byTable[o.Table], path)
+		v.outbox(path, o)
+	}
+}
+
+// outboxSource validates the keys that say where an entry's events come from.
+func (v *validator) outboxSource(path string, o Outbox) {
 	switch {
 	case o.Table != "" && o.Prefix != "":
 		v.report(path+".message-prefix", o.Prefix, "cannot be combined with table",
@@ -44,17 +61,9 @@ func (v *validator) outbox(path string, o Outbox, before []Outbox) {
 				"remove it")
 		}
 	}
-	for j, b := range before {
-		if o.Prefix != "" && b.Prefix == o.Prefix {
-			v.report(path+".message-prefix", o.Prefix, fmt.Sprintf("is in outbox[%d] already", j),
-				"keep one entry per prefix")
-		}
-	}
-	for j, b := range before {
-		if o.Table != "" && b.Table == o.Table {
-			v.report(path+".table", o.Table, fmt.Sprintf("is in outbox[%d] already", j), "keep one entry per table")
-		}
-	}
+}
+
+func (v *validator) outbox(path string, o Outbox) {
 	if reason, remedy := rowTemplate(o.Topic, true); reason != "" {
 		v.report(path+".topic", o.Topic, reason, remedy)
 	} else if o.Topic != "" {
@@ -118,10 +127,22 @@ func (v *validator) published(path string, o Outbox) {
 	}
 }
 
-// IsOutbox reports whether an outbox entry names or matches a table, given as schema.table.
-func (c Config) IsOutbox(table string) bool {
-	return slices.ContainsFunc(c.Outbox, func(o Outbox) bool { return glob.Covers(o.Table, table) })
+// OutboxIndex returns the names and patterns of the outbox tables.
+func (c Config) OutboxIndex() glob.Index {
+	index := glob.Index{}
+	for _, o := range c.Outbox {
+		if o.Table != "" {
+			index.Add(o.Table)
+		}
+	}
+	return index
 }
+
+// The escapes and the groups in the replacement of a route. Of a number, only the first digit must name a group.
+var (
+	replacedParts   = regexp.MustCompile(`\\.|\$(\{[^}]*\}|[0-9]+)`)
+	groupReferences = regexp.MustCompile(`\\.|\$\{([^}]*)\}|\$([0-9])`)
+)
 
 // route validates a route as far as possible without the database.
 func (v *validator) route(path string, o Outbox) {
@@ -136,7 +157,7 @@ func (v *validator) route(path string, o Outbox) {
 		v.report(path+".regex", o.Route.Regex, "is not a regular expression (RE2): "+err.Error(),
 			`write for example "(.*)\\.v[0-9]+"; lookaround and backreferences are not supported`)
 	}
-	literal := regexp.MustCompile(`\\.|\$(\{[^}]*\}|[0-9]+)`).ReplaceAllString(o.Route.Replacement, "")
+	literal := replacedParts.ReplaceAllString(o.Route.Replacement, "")
 	if strings.Contains(literal, "$") {
 		v.report(path+".replacement", o.Route.Replacement, "has a $ that names no group",
 			"write $1, or $${name} for ${name}")
@@ -147,8 +168,7 @@ func (v *validator) route(path string, o Outbox) {
 	if err != nil || v.reportedWithin(path+".replacement") {
 		return
 	}
-	for _, ref := range regexp.MustCompile(`\\.|\$\{([^}]*)\}|\$([0-9])`).FindAllStringSubmatch(o.Route.Replacement,
-		-1) {
+	for _, ref := range groupReferences.FindAllStringSubmatch(o.Route.Replacement, -1) {
 		name := ref[1] + ref[2]
 		n, err := strconv.Atoi(name)
 		if ref[0][0] == '$' && (err != nil || n > regex.NumSubexp()) && regex.SubexpIndex(name) < 0 {

@@ -23,7 +23,7 @@ func routerOptions(c config.Config, tableTopic topicFunc, log zerolog.Logger) ro
 	prefix := func(t string) string { return strings.ReplaceAll(t, "{prefix}", c.Topics.Prefix) }
 	ro := router.Options{
 		Name:            c.Name,
-		Tables:          c.Source.Capture,
+		Tables:          c.Source.Indexed(config.Source.Capture),
 		Messages:        c.Source.Messages.Match,
 		Keys:            c.Source.Keys,
 		Skip:            SkippedOps(c.Source.Skip),

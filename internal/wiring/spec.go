@@ -48,13 +48,13 @@ func SpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logger) 
 		Accept:      c.Accept,
 		Publications: replication.PlanOptions{
 			Publication:    c.Source.Publication,
-			Match:          c.Source.Capture,
+			Match:          c.Source.Indexed(config.Source.Capture),
 			KeylessInserts: c.Source.Keyless == config.KeylessInserts,
 			Rows:           c.Source.Rows,
 			Owner:          replication.Owner{Connector: c.Name, Slot: c.Source.Slot},
 		},
 		Existing: c.Source.PublicationMode == config.PublicationExisting,
-		Explicit: c.Source.Explicit, ExcludedNames: excludedNames(c),
+		Explicit: c.Source.Indexed(config.Source.Explicit), ExcludedNames: excludedNames(c),
 		Kafka: client,
 		Producer: kafka.ProducerOptions{
 			Client:             client,
@@ -94,7 +94,7 @@ func snapshotOptions(c config.Config) plan.Options {
 	return plan.Options{
 		Never:       c.Snapshot.Mode == config.SnapshotNever,
 		Only:        c.Snapshot.Mode == config.SnapshotOnly,
-		Exclude:     c.Snapshot.Exclude.Match,
+		Exclude:     c.Snapshot.Exclude.Indexed(config.Globs.Match),
 		Rows:        c.Snapshot.ChunkRows,
 		Bytes:       int64(c.Snapshot.ChunkBytes),
 		Readers:     c.Snapshot.Readers,

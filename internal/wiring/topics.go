@@ -32,8 +32,9 @@ func tableTopics(c config.Config, replayPrefix string) (topicFunc, kafka.TopicSp
 	spec := topicSpec(c.Topics)
 	spec.MaxOutboxTopics, spec.CompactAfter = c.Topics.MaxOutboxTopics, c.Topics.CompactAfter.Std()
 	spec.Overrides, spec.Outboxes = map[string]kafka.TopicSpec{}, map[string]kafka.TopicSpec{}
+	outboxes := c.OutboxIndex()
 	for _, table := range slices.Sorted(maps.Keys(c.Topics.Overrides)) {
-		if c.IsOutbox(table) {
+		if outboxes.Any(table) {
 			own := topicSpec(c.Topics.For(table))
 			if !kafka.Compacts(c.Topics.Overrides[table].Config) {
 				own = own.Uncompacted()

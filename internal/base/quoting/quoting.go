@@ -93,9 +93,9 @@ func YAMLKey(s string) string {
 func NoReferences(s string) string { return strings.ReplaceAll(s, "${", "$${") }
 
 // Glob returns the pattern that matches only name. It still needs the quoting of YAML or the shell.
-func Glob(name string) string {
-	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `!`, `\!`).Replace(name)
-}
+func Glob(name string) string { return globEscapes.Replace(name) }
+
+var globEscapes = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `!`, `\!`)
 
 // Exclusion returns the element of source.tables that excludes schema.table, as YAML.
 func Exclusion(table string) string { return YAML("!" + Glob(table)) }

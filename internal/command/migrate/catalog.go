@@ -56,19 +56,29 @@ func (t Table) column(name string) (c Column, found bool) {
 	return t.Columns[i], true
 }
 
+func (t Table) lacks(column string) bool {
+	_, found := t.column(column)
+	return !found
+}
+
 // String returns schema.table.
 func (t Table) String() string { return t.Schema + "." + t.Name }
 
 func (t Table) glob() string { return quoting.Glob(t.String()) }
 
 // inheritsExclusion reports whether source.tables excludes a table above t, and does not name t itself.
-func (t Table) inheritsExclusion(globs config.Globs) bool {
-	excluded := func(name [2]string) bool { return globs.Explicit(name[0], name[1]) && !globs.Match(name[0], name[1]) }
-	return slices.ContainsFunc(t.Parents, excluded) && !globs.Explicit(t.Schema, t.Name)
+func (t Table) inheritsExclusion(tables glob.Index) bool {
+	excluded := func(name [2]string) bool {
+		globs := config.Globs(tables.For(name[0] + "." + name[1]))
+		return globs.Explicit(name[0], name[1]) && !globs.Match(name[0], name[1])
+	}
+	return slices.ContainsFunc(t.Parents, excluded) && !config.Globs(tables.For(t.String())).Explicit(t.Schema, t.Name)
 }
 
-func (t Table) capturedBy(s config.Source) bool {
-	return s.Capture(t.Schema, t.Name) && !t.inheritsExclusion(s.Tables)
+// capturedBy returns the test for the tables that a file captures.
+func capturedBy(s config.Source) func(Table) bool {
+	captures, index := s.Indexed(config.Source.Capture), glob.NewIndex(s.Tables)
+	return func(t Table) bool { return captures(t.Schema, t.Name) && !t.inheritsExclusion(index) }
 }
 
 // ReadTables returns the published tables, and the others that are not part of a published partition tree.
@@ -189,8 +199,9 @@ func VerifyFile(file, translated config.Config, tables []Table) error {
 			refuse("has snapshot: none for " + o.Table + ", but Debezium's snapshot is unfinished")
 		}
 	}
+	isCaptured, isWanted := capturedBy(have), capturedBy(want)
 	for _, t := range tables {
-		if t.Published && t.capturedBy(have) != t.capturedBy(want) {
+		if t.Published && isCaptured(t) != isWanted(t) {
 			refuse("and the connector disagree on whether " + t.String() + " is captured")
 		}
 		for _, c := range t.Columns {

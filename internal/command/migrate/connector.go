@@ -137,7 +137,7 @@ func (c Connector) Resolve(env func(string) (string, bool)) (failed error) {
 
 // readReference returns the value of a key in a properties file or in a directory, or "" if this machine lacks it.
 func readReference(provider, path, key string) (string, error) {
-	text, err := textfile.Read(path, textfile.Large)
+	text, err := textfile.Read(path, textfile.Medium)
 	if err == nil {
 		all, err := parseProperties(string(text))
 		if err != nil {

@@ -25,13 +25,26 @@ const (
 )
 
 // rule is a line of options.txt.
-type rule struct{ status, key, remark string }
+type rule struct {
+	options             config.PrefixGlobs
+	status, key, remark string
+}
+
+var rules = sync.OnceValue(func() (all []rule) {
+	for line := range strings.Lines(optionsText) {
+		if f := strings.Split(line, "|"); len(f) == 4 && line[0] != '#' {
+			all = append(all, rule{
+				strings.Fields(f[0]), strings.TrimSpace(f[1]), strings.TrimSpace(f[2]), strings.TrimSpace(f[3]),
+			})
+		}
+	}
+	return all
+})
 
 func ruleFor(option string) (r rule, found bool) {
-	for line := range strings.Lines(optionsText) {
-		f := strings.Split(line, "|")
-		if len(f) == 4 && line[0] != '#' && config.PrefixGlobs(strings.Fields(f[0])).Match(option) {
-			return rule{strings.TrimSpace(f[1]), strings.TrimSpace(f[2]), strings.TrimSpace(f[3])}, true
+	for _, r := range rules() {
+		if r.options.Match(option) {
+			return r, true
 		}
 	}
 	return rule{status: statusUnsafe, remark: "it may hide or change data"}, false

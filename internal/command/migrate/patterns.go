@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"errors"
 	"regexp"
 	"regexp/syntax"
 	"slices"
@@ -12,21 +13,33 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
-// patterns is one of Debezium's lists of regular expressions. They match whole names and ignore case.
-type patterns []*regexp.Regexp
-
-func (p patterns) match(name string) bool {
-	return slices.ContainsFunc(p, func(re *regexp.Regexp) bool { return re.MatchString(name) })
+// patterns returns the expressions of an option. They ignore case.
+func (t *translator) patterns(option string) *patterns {
+	return t.compileList(option, "exact", t.expressions(option), ignoreASCIICase)
 }
 
-func (t *translator) patterns(option string) (p patterns) {
-	for _, expr := range t.expressions(option) {
-		p = append(p, t.compile(option, ignoreASCIICase(expr)))
+// listKey identifies the expressions that are derived in one way from the value of an option.
+type listKey struct{ form, value string }
+
+// compileList compiles the expressions of an option, after rewriting each. form names that way of deriving them. All
+// translations of a connector share the result.
+func (t *translator) compileList(option, form string, expressions []string, rewrite func(string) string) *patterns {
+	key := listKey{form, t.get(option)}
+	if t.lists[key] == nil {
+		for i, expr := range expressions {
+			expressions[i] = rewrite(expr)
+		}
+		t.lists[key] = newPatterns(expressions)
 	}
-	return p
+	if t.lists[key].invalid {
+		t.fail(option, notRE2)
+	}
+	return t.lists[key]
 }
 
 var quotedOrNotASCII = regexp.MustCompile(`\\Q.*?(\\E|$)|\\[[:ascii:]]|\[(\\.|[^\]])*\]|\\?[^[:ascii:]]`)
+
+func ignoreCase(expr string) string { return "(?i)" + expr }
 
 // ignoreASCIICase returns an expression that ignores case as Debezium does. Go would also equate é and É.
 func ignoreASCIICase(expr string) string {
@@ -41,10 +54,9 @@ func ignoreASCIICase(expr string) string {
 // hiding returns the test of an option that hides columns. It also matches names that differ only in Unicode's case or
 // normalization. They look the same, so the user meant to hide them, although Debezium does not.
 func (t *translator) hiding(option string) func(name string) bool {
-	var similar patterns
-	for _, expr := range t.expressions(option) {
-		similar = append(similar, t.compile(option, "(?i)"+norm.NFC.String(expr)))
-	}
+	similar := t.compileList(option, "similar", t.expressions(option), func(expr string) string {
+		return ignoreCase(norm.NFC.String(expr))
+	})
 	exact := t.patterns(option)
 	return func(name string) bool {
 		if exact.match(name) {
@@ -68,21 +80,33 @@ func (t *translator) expressions(option string) []string {
 	return list
 }
 
+const notRE2 = "the expression is not valid RE2; list the names instead, in a copy of the connector's file"
+
+// javaClass matches Java's nested and intersected classes. Go accepts them, but with another meaning.
+var javaClass = regexp.MustCompile(`\[[^\]]*(\[|&&)`)
+
+func whole(expr string) string { return "^(?:" + expr + ")$" }
+
+func parseWhole(expr string) (*syntax.Regexp, error) {
+	if javaClass.MatchString(expr) {
+		return nil, errors.New(notRE2)
+	}
+	return syntax.Parse(whole(expr), syntax.Perl)
+}
+
 // compile returns an expression that matches whole names. After an error it matches only the empty name.
 func (t *translator) compile(option, expr string) *regexp.Regexp {
-	re, err := regexp.Compile("^(?:" + expr + ")$")
-	// Go accepts Java's nested and intersected classes, but with another meaning.
-	if err != nil || regexp.MustCompile(`\[[^\]]*(\[|&&)`).MatchString(expr) {
-		t.fail(option, "the expression is not valid RE2; list the names instead, in a copy of the connector's file")
-		return regexp.MustCompile("^$")
+	if _, err := parseWhole(expr); err != nil {
+		t.fail(option, notRE2)
+		expr = ""
 	}
-	return re
+	return regexp.MustCompile(whole(expr))
 }
 
 // filter returns the test that the options KIND.include.list and KIND.exclude.list define.
 func (t *translator) filter(kind string) func(name string) bool {
 	include, exclude := t.patterns(kind+".include.list"), t.patterns(kind+".exclude.list")
-	return func(name string) bool { return (len(include) == 0 || include.match(name)) && !exclude.match(name) }
+	return func(name string) bool { return include.admits(name) && !exclude.match(name) }
 }
 
 // globs converts an option's expressions. ok is false if globs cannot express them. A lone dot is taken literally, as

@@ -92,10 +92,11 @@ func (s *session) countRepeats(ctx context.Context, o Offset, l location) (Resul
 
 // ownTopics returns the topics that the connector may write its records to.
 func (o Options) ownTopics(all kafka.Listed) []string {
-	own := config.PrefixGlobs{}
+	own, ofTables := config.PrefixGlobs{}, map[string]bool{}
+	captures := o.Config.Source.Indexed(config.Source.Capture)
 	for _, table := range o.Tables {
-		if table.Published && o.Config.Source.Capture(table.Schema, table.Name) {
-			own = append(own, o.Relay.Router.TableTopic(table.Schema, table.Name))
+		if table.Published && captures(table.Schema, table.Name) {
+			ofTables[o.Relay.Router.TableTopic(table.Schema, table.Name)] = true
 		}
 	}
 	variable := regexp.MustCompile(`\$?\{[^}]*\}|\$\w+`)
@@ -103,7 +104,7 @@ func (o Options) ownTopics(all kafka.Listed) []string {
 		own = append(own, variable.ReplaceAllString(e.Topic+e.Route.Replacement, "*"))
 	}
 	own = append(own, o.Relay.Router.MessageTopic, "!__*", "!"+o.Relay.Checkpoint.Topic)
-	return slices.DeleteFunc(all.Names(), func(name string) bool { return !own.Match(name) })
+	return slices.DeleteFunc(all.Names(), func(name string) bool { return !ofTables[name] && !own.Match(name) })
 }
 
 // readTopics passes the committed records from a time on to handle, one partition after another.

@@ -114,8 +114,9 @@ func TakeOver(ctx context.Context, o Options) (Result, error) {
 // Debezium's snapshot, so walrelay reads them only for a repair.
 func (s *session) withTablesRead() map[uint32]checkpoint.TableProgress {
 	progress := map[uint32]checkpoint.TableProgress{}
+	isCaptured, outboxes := capturedBy(s.Config.Source), s.Config.OutboxIndex()
 	for _, t := range s.Tables {
-		if t.Published && t.capturedBy(s.Config.Source) && !s.Config.IsOutbox(t.String()) {
+		if t.Published && isCaptured(t) && !outboxes.Any(t.String()) {
 			progress[t.OID] = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}
 		}
 	}

@@ -30,6 +30,10 @@ type Input struct {
 	Brokers []string
 	// File is the absolute path of the configuration. Secrets are stored beside it.
 	File string
+
+	// All translations of a connector share these.
+	lists       map[listKey]*patterns
+	columnNames map[string]bool // see normalizedColumns
 }
 
 // Difference describes an option that has no exact counterpart. It contains no secrets.
@@ -64,6 +68,7 @@ func Connection(in Input) (Translation, error) { return newTranslator(in).finish
 // Translate returns the configuration that produces the connector's topics, keys and values. Every option that does not
 // have its default either changes the result or is named in a difference.
 func Translate(in Input) (Translation, error) {
+	in.lists, in.columnNames = map[listKey]*patterns{}, normalizedColumns(in.Tables)
 	t := translateAll(in)
 	t.reportUnused()
 	return t.finish()
@@ -108,10 +113,12 @@ type mapping = map[string]any
 type translator struct {
 	Input
 	out      Translation
+	reported map[Difference]bool // those of out
 	doc      mapping
 	defaults map[string]string
 	read     map[string]bool // options that have been dealt with
 	ignored  map[string]bool // options that have no effect, unless they are read
+	used     map[string]bool // whether an option has an effect, if that is known without another translation
 	errs     []error
 
 	captured []Table // without outbox tables, once the transformations are translated
@@ -126,7 +133,8 @@ type translator struct {
 
 func newTranslator(in Input) *translator {
 	t := &translator{Input: in, doc: mapping{}, defaults: defaults(), read: map[string]bool{"connector.class": true}}
-	t.out.Secrets, t.ignored = map[string]string{}, map[string]bool{}
+	t.out.Secrets, t.ignored, t.used = map[string]string{}, map[string]bool{}, map[string]bool{}
+	t.reported = map[Difference]bool{}
 	t.set("name", cmp.Or(connectorName(t.get("name")), connectorName(t.get("topic.prefix"))))
 	t.set("source.slot", t.get("slot.name"))
 	t.set("source.publication", t.get("publication.name"))
@@ -167,10 +175,14 @@ func (t *translator) class(option string) string {
 }
 
 // options returns the sorted names of the options that start with prefix.
-func (t *translator) options(prefix string) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.Connector)), func(name string) bool {
-		return !strings.HasPrefix(name, prefix)
-	})
+func (t *translator) options(prefix string) (names []string) {
+	for name := range t.Connector {
+		if strings.HasPrefix(name, prefix) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 func (t *translator) ignore(prefix string) {
@@ -249,8 +261,8 @@ func (t *translator) secret(name, value string) withReferences {
 }
 
 func (t *translator) differ(option, effect string, unsafe bool) {
-	if d := (Difference{displayName(option), effect, unsafe}); !slices.Contains(t.out.Differences, d) {
-		t.out.Differences = append(t.out.Differences, d)
+	if d := (Difference{displayName(option), effect, unsafe}); !t.reported[d] {
+		t.out.Differences, t.reported[d] = append(t.out.Differences, d), true
 	}
 }
 
@@ -334,10 +346,14 @@ func (t *translator) snapshot() {
 		t.set("snapshot.mode", config.SnapshotNever)
 	}
 	wanted := t.patterns(only)
+	var excluded []string
 	for _, table := range t.captured {
-		if len(wanted) > 0 && !wanted.match(table.String()) {
-			appendTo(t.at("snapshot"), "exclude", table.glob())
+		if !wanted.admits(table.String()) {
+			excluded = append(excluded, table.glob())
 		}
+	}
+	if excluded != nil {
+		t.set("snapshot.exclude", excluded)
 	}
 }
 
@@ -387,15 +403,16 @@ func (t *translator) reportUnread() {
 func (t *translator) reportUnused() {
 	var unused []string
 	needed := t.Input
+	needed.Connector = maps.Clone(t.Connector)
 	for _, option := range t.options("") {
 		if !t.isSet(option) || option == "name" || option == "connector.class" || t.errs != nil {
 			continue
 		}
-		without := needed
-		without.Connector = maps.Clone(needed.Connector)
-		delete(without.Connector, option)
-		if t.sameWithout(option, without) {
-			unused, needed = append(unused, displayName(option)), without
+		delete(needed.Connector, option)
+		if t.sameWithout(option, needed) {
+			unused = append(unused, displayName(option))
+		} else {
+			needed.Connector[option] = t.Connector[option]
 		}
 	}
 	if unused != nil {
@@ -407,7 +424,14 @@ func (t *translator) sameWithout(option string, without Input) bool {
 	if !t.read[option] {
 		return t.needless(option)
 	}
-	other := translateAll(without)
+	if used, known := t.used[option]; known {
+		return !used
+	}
+	// Many options are about the connection, which is quick to translate.
+	return newTranslator(t.Input).equals(newTranslator(without)) && t.equals(translateAll(without))
+}
+
+func (t *translator) equals(other *translator) bool {
 	return other.errs == nil && reflect.DeepEqual(other.doc, t.doc) && reflect.DeepEqual(other.out, t.out)
 }
 

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,7 +16,7 @@ func (t *translator) includeColumns() (done map[string]bool) {
 		return done
 	}
 	globs, exact := t.globs(option)
-	exact = exact && !slices.ContainsFunc(globs, t.includesLaterColumns)
+	exact = exact && !t.includesLaterColumns(globs)
 	for _, table := range t.captured {
 		var names []string
 		for _, c := range table.Columns {
@@ -69,18 +70,31 @@ func (t *translator) includeSecrets() {
 	}
 }
 
-// includesLaterColumns reports whether a glob over schema.table.column can match a new column of a table whose columns
+// includesLaterColumns reports whether globs over schema.table.column can match a new column of a table whose columns
 // are listed by name.
-func (t *translator) includesLaterColumns(g string) bool {
-	tables, column := "", g
-	if dot := strings.LastIndex(g, "."); dot >= 0 {
-		tables, column = g[:dot], g[dot+1:]
+func (t *translator) includesLaterColumns(globs []string) bool {
+	columns := map[string][]string{} // by the glob for their tables
+	for _, g := range globs {
+		tables, column := "", g
+		if dot := strings.LastIndex(g, "."); dot >= 0 {
+			tables, column = strings.ToLower(g[:dot]), g[dot+1:]
+		}
+		switch {
+		case column == "*", column == "?*": // those tables are sent whole
+		case glob.IsPattern(column):
+			return true
+		default:
+			columns[tables] = append(columns[tables], column)
+		}
 	}
-	if glob.IsPattern(column) {
-		return column != "*" && column != "?*" // those tables are sent whole
+	index := glob.NewIndex(slices.Collect(maps.Keys(columns)))
+	for _, table := range t.captured {
+		name := strings.ToLower(table.String())
+		for _, tables := range index.For(name) {
+			if glob.Match(tables, name) && slices.ContainsFunc(columns[tables], table.lacks) {
+				return true
+			}
+		}
 	}
-	return slices.ContainsFunc(t.captured, func(table Table) bool {
-		_, exists := table.column(column)
-		return !exists && glob.Match(strings.ToLower(tables), strings.ToLower(table.String()))
-	})
+	return false
 }

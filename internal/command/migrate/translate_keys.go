@@ -9,7 +9,7 @@ func (t *translator) extractKeys() {
 	fields := map[string][]string{} // by table
 	for _, x := range t.keyExtractions {
 		t.ignore(x.option + ".")
-		for _, table := range x.tables {
+		for table := range x.tables {
 			fields[table] = append(fields[table], t.get(x.option+".field"))
 		}
 	}

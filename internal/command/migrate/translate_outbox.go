@@ -64,7 +64,7 @@ func (t *translator) outbox(option string, table Table) mapping {
 		},
 	}
 	if only := t.patterns("snapshot.include.collection.list"); t.Offset.Unfinished() && t.Offset.Processed == 0 &&
-		(len(only) == 0 || only.match(table.String())) {
+		only.admits(table.String()) {
 		e["snapshot"] = "all"
 	}
 	verify := func(name, part string, equal func(Column) bool) {

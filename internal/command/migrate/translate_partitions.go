@@ -9,7 +9,7 @@ import (
 // columns are known.
 type rowTransform struct {
 	option, class string
-	tables        []string // that it applies to
+	tables        map[string]bool // that it applies to
 }
 
 func (t *translator) addRowTransform(option, class string, applies func(string) bool) {
@@ -21,10 +21,10 @@ func (t *translator) addRowTransform(option, class string, applies func(string) 
 }
 
 func (t *translator) newRowTransform(option, class string, applies func(string) bool) rowTransform {
-	x := rowTransform{option: option, class: class}
+	x := rowTransform{option: option, class: class, tables: map[string]bool{}}
 	for _, table := range t.captured {
 		if applies(t.tableTopic(table)) {
-			x.tables = append(x.tables, table.String())
+			x.tables[table.String()] = true
 		}
 	}
 	return x
@@ -32,7 +32,7 @@ func (t *translator) newRowTransform(option, class string, applies func(string) 
 
 func (t *translator) translateRowTransforms() {
 	for _, x := range t.rowTransforms {
-		applies := func(table Table) bool { return slices.Contains(x.tables, table.String()) }
+		applies := func(table Table) bool { return x.tables[table.String()] }
 		if slices.ContainsFunc(t.outboxes, applies) {
 			t.unsafe(x.option, x.class+" is not applied to outbox events")
 		}

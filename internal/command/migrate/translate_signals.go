@@ -13,14 +13,20 @@ import (
 // This file translates the options that act on the database or add metadata: signals, snapshot statements, replica
 // identities, the heartbeat query, transactions and source types.
 
-// findTable returns the table that Debezium means by schema.table, with or without quotes.
-func findTable(tables []Table, name string) (Table, bool) {
-	name = strings.ReplaceAll(name, `"`, "")
-	i := slices.IndexFunc(tables, func(table Table) bool { return table.String() == name })
-	if i < 0 {
-		return Table{}, false
+type namedTables map[string]Table
+
+func tablesByName(tables []Table) namedTables {
+	named := namedTables{}
+	for _, table := range slices.Backward(tables) {
+		named[table.String()] = table
 	}
-	return tables[i], true
+	return named
+}
+
+// find returns the table that Debezium means by schema.table, with or without quotes.
+func (n namedTables) find(name string) (Table, bool) {
+	table, found := n[strings.ReplaceAll(name, `"`, "")]
+	return table, found
 }
 
 // signalTable must precede topics. Both Debezium and walrelay capture the table even if it is not listed.
@@ -31,7 +37,7 @@ func (t *translator) signalTable() {
 		t.unsafe(channelsOption, "signals are read only from the table; use it or walrelay snapshot for the others")
 	}
 	name := t.get(option)
-	table, found := findTable(t.Tables, name)
+	table, found := tablesByName(t.Tables).find(name)
 	switch {
 	case name == "":
 	case !found || !table.Published:
@@ -40,7 +46,7 @@ func (t *translator) signalTable() {
 		t.note(option, "its rows are not signals, because "+channelsOption+" lacks source")
 	default:
 		t.set("source.signal-table", table.String())
-		if _, captured := findTable(t.captured, name); !captured {
+		if _, captured := tablesByName(t.captured).find(name); !captured {
 			t.captured = append(t.captured, table)
 		}
 	}
@@ -51,12 +57,15 @@ func (t *translator) signalTable() {
 func (t *translator) snapshotStatements() {
 	const list = "snapshot.select.statement.overrides"
 	moreThanWhere := regexp.MustCompile(`(?i);|\b(limit|offset|fetch|union|except|intersect|for|(order|group)\s+by)\b`)
+	tables, outboxes := tablesByName(t.captured), tablesByName(t.outboxes)
 	for _, name := range splitList(t.get(list), ",") {
 		option := list + "." + name
 		statement := t.get(option)
-		table, captured := findTable(t.captured, name)
+		table, captured := tables.find(name)
+		_, outbox := outboxes.find(name)
+		t.used[option] = captured || outbox
 		condition, ok := sqlcond.OfSelect(statement, table.Schema, table.Name)
-		switch _, outbox := findTable(t.outboxes, name); {
+		switch {
 		case !captured && !outbox:
 		case statement == "":
 			t.unsafe(list, "there is no statement for "+name+", so a snapshot SENDS every row; check the option's name")
@@ -78,7 +87,7 @@ func (t *translator) snapshotStatements() {
 func (t *translator) replicaIdentities() {
 	const option = "replica.identity.autoset.values"
 	form := regexp.MustCompile(`(?i)^([^\s:]+):(DEFAULT|FULL|NOTHING|INDEX)(?: (\S+))?$`)
-	tables := slices.Concat(t.captured, t.outboxes)
+	var expressions, identities []string
 	byPattern, byName, exact := map[string]string{}, map[string]string{}, true
 	for _, entry := range splitList(t.get(option), ",") {
 		m := form.FindStringSubmatch(entry)
@@ -96,14 +105,13 @@ func (t *translator) replicaIdentities() {
 		for _, e := range entries {
 			byPattern[e] = identity
 		}
-		expression := t.compile(option, "(?i)"+m[1])
-		for _, table := range tables {
-			if expression.MatchString(table.String()) {
-				byName[table.String()] = identity
-			}
-		}
+		expressions, identities = append(expressions, m[1]), append(identities, identity)
 	}
-	for _, table := range tables {
+	list := t.compileList(option, "identities", expressions, ignoreCase)
+	for _, table := range slices.Concat(t.captured, t.outboxes) {
+		for _, i := range list.matching(table.String()) {
+			byName[table.String()] = identities[i]
+		}
 		identity, _ := glob.Lookup(byPattern, table.String())
 		exact = exact && identity == byName[table.String()]
 	}
@@ -159,7 +167,7 @@ func (t *translator) sourceTypes() {
 	debezium, _ := t.at("format")["debezium"].(mapping)
 	hasSchemas := debezium["schemas-enable"] != nil || t.at("format")["schema-registry"] != nil
 	for _, o := range [][2]string{{"column", "columns"}, {"datatype", "types"}} {
-		if option := o[0] + ".propagate.source.type"; len(t.patterns(option)) > 0 && hasSchemas {
+		if option := o[0] + ".propagate.source.type"; !t.patterns(option).isEmpty() && hasSchemas {
 			t.set("format.debezium.propagate-"+o[1], t.expressions(option))
 		}
 	}

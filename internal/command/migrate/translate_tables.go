@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -9,13 +10,16 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/config"
 )
 
 // nameChildrenOfExcluded keeps the captured tables selected that would inherit an exclusion. In Debezium they do not.
 func (t *translator) nameChildrenOfExcluded(globs config.Globs) config.Globs {
+	index := glob.NewIndex(globs)
 	for _, table := range t.captured {
-		if table.inheritsExclusion(globs) {
+		if table.inheritsExclusion(index) {
+			index.Add(table.glob())
 			globs = append(globs, table.glob())
 			t.note("table.include.list", table.String()+" inherits from an excluded table, so it is listed by name; "+
 				"do the same for new children")
@@ -29,19 +33,21 @@ func (t *translator) selectTables() {
 	schemas, tables := t.filter("schema"), t.filter("table")
 	globs, exact := t.tableGlobs()
 	var names config.Globs
+	index, isCaptured := glob.NewIndex(globs), map[string]bool{}
 	for _, table := range t.Tables {
 		if !table.Published {
 			own := table.glob() // removed below, so it needs no exclusion
-			others := slices.DeleteFunc(slices.Clone(globs), func(g string) bool { return g == own })
-			if others.Match(table.Schema, table.Name) {
+			others := slices.DeleteFunc(index.For(table.String()), func(g string) bool { return g == own })
+			if config.Globs(others).Match(table.Schema, table.Name) {
 				globs = append(globs, "!"+own)
 			}
 			continue
 		}
 		wanted := schemas(table.Schema) && tables(table.String())
-		exact = exact && wanted == globs.Capture(table.Schema, table.Name)
+		exact = exact && wanted == config.Globs(index.For(table.String())).Capture(table.Schema, table.Name)
 		if wanted {
 			t.captured, names = append(t.captured, table), append(names, table.glob())
+			isCaptured[table.glob()] = true
 		}
 	}
 	if len(names) == 0 {
@@ -55,7 +61,7 @@ func (t *translator) selectTables() {
 	globs = t.nameChildrenOfExcluded(globs)
 	t.set("source.tables", slices.DeleteFunc(globs, func(g string) bool {
 		name, literal := config.ExactName(g)
-		absent := literal && g[0] != '!' && !slices.Contains(names, g)
+		absent := literal && g[0] != '!' && !isCaptured[g]
 		if absent {
 			t.note("table.include.list", name+" is not published and is left out; add it to source.tables once it is")
 		}
@@ -126,7 +132,7 @@ func (t *translator) selectMessages() {
 // selectColumns decides which columns are sent.
 func (t *translator) selectColumns() {
 	include, excluded := t.patterns("column.include.list"), t.hiding("column.exclude.list")
-	t.visible = func(name string) bool { return (len(include) == 0 || include.match(name)) && !excluded(name) }
+	t.visible = func(name string) bool { return include.admits(name) && !excluded(name) }
 	t.masks = mapping{}
 }
 
@@ -187,7 +193,7 @@ func (t *translator) maskColumns(option string, index int, visible func(string) 
 		case m[1] == "mask.with" && !c.NotNull:
 			t.unsafe(option, "NULL in "+name+" stays NULL, while Debezium masks it")
 		}
-		masks[c.Name], t.masks[name] = mask, mask
+		masks[c.Name], t.masks[name], t.used[option] = mask, mask, true
 	})
 }
 
@@ -211,11 +217,7 @@ func (t *translator) verifyNamed(option string) {
 	globs, named := t.globs(option)
 	for _, g := range globs {
 		name, _ := config.ExactName(g)
-		named = named && slices.ContainsFunc(t.Tables, func(table Table) bool {
-			return slices.ContainsFunc(table.Columns, func(c Column) bool {
-				return strings.EqualFold(norm.NFC.String(table.String()+"."+c.Name), norm.NFC.String(name))
-			})
-		})
+		named = named && t.columnNames[normalized(name)]
 	}
 	if !named {
 		t.unsafe(option, "only the columns that match now are hidden; any that match later, or were dropped but "+
@@ -223,8 +225,23 @@ func (t *translator) verifyNamed(option string) {
 	}
 }
 
+// normalized returns the same text for names that differ only in case or in Unicode's normalization.
+func normalized(name string) string { return strings.Map(fold, norm.NFC.String(name)) }
+
+// normalizedColumns returns the set of all schema.table.column.
+func normalizedColumns(tables []Table) map[string]bool {
+	names := map[string]bool{}
+	for _, table := range tables {
+		for _, c := range table.Columns {
+			names[normalized(table.String()+"."+c.Name)] = true
+		}
+	}
+	return names
+}
+
 func (t *translator) keys() {
 	const option = "message.key.columns"
+	var expressions []string
 	for _, entry := range splitList(t.get(option), ";") {
 		tables, columns, _ := strings.Cut(entry, ":")
 		if strings.ContainsAny(tables, "*+") {
@@ -232,13 +249,20 @@ func (t *translator) keys() {
 				"you add them to source.keys")
 		}
 		for _, column := range splitList(columns, ",") {
-			re := t.compile(option, ignoreASCIICase(strings.TrimSpace(tables)+`\.`+column))
-			for _, table := range t.captured {
-				for _, c := range table.Columns {
-					if re.MatchString(table.String() + "." + c.Name) {
-						appendTo(t.at("source", "keys"), table.String(), c.Name)
-					}
-				}
+			expressions = append(expressions, strings.TrimSpace(tables)+`\.`+column)
+		}
+	}
+	list := t.compileList(option, "keys", expressions, ignoreASCIICase)
+	for _, table := range t.captured {
+		columns := map[int][]string{} // by expression, because the key has their order
+		for _, c := range table.Columns {
+			for _, i := range list.matching(table.String() + "." + c.Name) {
+				columns[i] = append(columns[i], c.Name)
+			}
+		}
+		for _, i := range slices.Sorted(maps.Keys(columns)) {
+			for _, name := range columns[i] {
+				appendTo(t.at("source", "keys"), table.String(), name)
 			}
 		}
 	}

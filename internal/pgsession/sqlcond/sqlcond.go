@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -59,10 +60,12 @@ const (
 		`(?:\s+WHERE\b\s*(\S.*?))??(?:\s+ORDER\s+BY\s+` + sortKey + `(?:\s*,\s*` + sortKey + `)*)?\s*;?\s*$`
 )
 
+var selectQuery = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(query) })
+
 // OfSelect returns the condition of SELECT * FROM table [WHERE condition] [ORDER BY columns], which is "" for all rows.
 // ok is false for any other statement.
 func OfSelect(statement, schema, table string) (condition string, ok bool) {
-	m := regexp.MustCompile(query).FindStringSubmatch(statement)
+	m := selectQuery().FindStringSubmatch(statement)
 	if m == nil || unquote(m[2]) != table {
 		return "", false
 	}
