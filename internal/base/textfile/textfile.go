@@ -17,8 +17,9 @@ import (
 
 // Limits for Read and ReadRaw, in bytes.
 const (
-	Small = 1 << 20  // a secret
-	Large = 64 << 20 // a configuration, a migration or certificates
+	Small  = 1 << 20  // a secret
+	Medium = 2 << 20  // Debezium's options; by default, Kafka Connect stores at most 1 MiB for a connector
+	Large  = 16 << 20 // a configuration, a migration or certificates
 )
 
 // ErrNotUTF8 is Read's error for a file in another encoding. Such a file would be misread: a changed name hides no
