@@ -61,12 +61,17 @@ func unmatched(
 ) (found []miss) {
 	isView := func(r replication.OtherRelation) bool { return r.Kind == replication.KindView }
 	withViews, withoutViews := namesOf(tables, others), namesOf(tables, slices.DeleteFunc(slices.Clone(others), isView))
+	exactWithViews, exactWithoutViews := byFullName(withViews), byFullName(withoutViews)
 	for _, e := range entries {
-		names := withoutViews // a setting for a view does not reach its tables
+		names, exact := withoutViews, exactWithoutViews // a setting for a view does not reach its tables
 		if e.Path == EntryTables {
-			names = withViews
+			names, exact = withViews, exactWithViews
 		}
-		if slices.ContainsFunc(names, func(n [2]string) bool { return e.Match(n[0], n[1]) }) {
+		candidates := names
+		if e.Exact != "" {
+			candidates = exact[e.Exact]
+		}
+		if slices.ContainsFunc(candidates, func(n [2]string) bool { return e.Match(n[0], n[1]) }) {
 			continue
 		}
 		key := e.Path + " " + e.Pattern
@@ -93,6 +98,16 @@ func namesOf(tables []replication.Table, others []replication.OtherRelation) [][
 		}
 	}
 	return names
+}
+
+// byFullName groups names by schema.table.
+func byFullName(names [][2]string) map[string][][2]string {
+	groups := make(map[string][][2]string, len(names))
+	for _, n := range names {
+		full := n[0] + "." + n[1]
+		groups[full] = append(groups[full], n)
+	}
+	return groups
 }
 
 // nearest returns the name or pattern that e may be a misspelling of, or "".

@@ -104,11 +104,29 @@ func (c Columns) Check(
 			}
 		}
 	}
-	now := bindColumns(configured, known, tables, above)
+	now := bindColumns(entriesFor(tables, configured, known), known, tables, above)
 	if slices.ContainsFunc(oids, func(oid uint32) bool { return now.names[oid] != c.names[oid] }) {
 		return ErrRebind
 	}
 	return nil
+}
+
+// entriesFor leaves out the entries that can bind none of the tables: the names that they do not have, and are not
+// known by.
+func entriesFor(
+	tables []replication.NumberedTable, configured map[string]router.ColumnOptions,
+	known map[string][]checkpoint.HiddenTable,
+) map[string]router.ColumnOptions {
+	named, entries := map[string]bool{}, map[string]router.ColumnOptions{}
+	for _, t := range tables {
+		named[t.String()] = true
+	}
+	for entry, o := range configured {
+		if named[entry] || known[entry] != nil || !isName(entry) {
+			entries[entry] = o
+		}
+	}
+	return entries
 }
 
 // Of returns the rules for a table, with its columns by name.
@@ -141,21 +159,24 @@ func bindColumns(
 		Options: map[string]router.ColumnOptions{}, Bound: map[string][]checkpoint.HiddenTable{},
 		names: map[uint32]string{}, detached: map[uint32]router.ColumnOptions{}, optionKeys: map[uint32][]string{},
 	}
-	names, exists := make([]string, len(tables)), map[uint32]bool{}
-	for i, t := range tables {
-		names[i], exists[t.OID] = t.String(), true
-	}
+	index := newTableIndex(tables, above)
+	names := index.names
+	former := slices.DeleteFunc(slices.Sorted(maps.Keys(known)), func(entry string) bool {
+		_, kept := configured[entry]
+		return kept
+	})
 	entries := slices.Collect(maps.Keys(configured))
 	sort.Slice(entries, func(i, j int) bool { return glob.Precedes(entries[i], entries[j]) })
 	configured = withNamed(configured)
 	unheld := maps.Clone(configured) // for changes in the WAL under a name that no table has
 	for _, entry := range entries {
-		before := knownAs(entry, configured, known, tables)
+		before := knownAs(entry, former, known, index)
 		byOID := make(map[uint32]checkpoint.HiddenTable, len(before))
 		for _, t := range slices.Backward(before) {
 			byOID[t.OID] = t
 		}
-		for i, t := range tables {
+		for _, i := range index.candidates(entry, before) {
+			t := tables[i]
 			was, isKnown := byOID[t.OID]
 			if parent, inherits := c.boundParent(entry, above[t.OID]); inherits {
 				c.addChild(entry, configured[entry], was, parent, t)
@@ -174,7 +195,7 @@ func bindColumns(
 				}
 			}
 		}
-		dropped := slices.DeleteFunc(slices.Clone(before), func(t checkpoint.HiddenTable) bool { return exists[t.OID] })
+		dropped := slices.DeleteFunc(slices.Clone(before), func(t checkpoint.HiddenTable) bool { return index.has(t.OID) })
 		if len(dropped) > 0 { // the WAL may still have their rows, under any name
 			c.Bound[entry] = append(c.Bound[entry], dropped[:min(len(dropped), maxDropped)]...)
 		}
@@ -188,7 +209,7 @@ func bindColumns(
 	c.Options = unheld
 	for entry, bound := range c.Bound {
 		for i, t := range bound {
-			if !exists[t.OID] {
+			if !index.has(t.OID) {
 				bound[i] = withoutRetired(t, c.Options[entry])
 			}
 		}
@@ -255,21 +276,17 @@ func missingColumns(o router.ColumnOptions, t checkpoint.HiddenTable) []string {
 	return slices.DeleteFunc(named, func(column string) bool { return slices.Contains(t.Layout, column) })
 }
 
-// knownAs returns the previous bindings of an entry. If it was corrected, they are stored under the old one.
+// knownAs returns the previous bindings of an entry. If it was corrected, they are stored under one of former,
+// the entries that have left the file.
 func knownAs(
-	entry string, configured map[string]router.ColumnOptions, known map[string][]checkpoint.HiddenTable,
-	tables []replication.NumberedTable,
+	entry string, former []string, known map[string][]checkpoint.HiddenTable, tables tableIndex,
 ) []checkpoint.HiddenTable {
 	before := known[entry]
-	for _, old := range slices.Sorted(maps.Keys(known)) {
-		if _, kept := configured[old]; kept {
-			continue
-		}
-		covered := map[uint32]bool{}
-		for _, t := range tables {
-			covered[t.OID] = glob.Covers(entry, t.String())
-		}
-		isCovered := func(t checkpoint.HiddenTable) bool { return covered[t.OID] }
+	isCovered := func(t checkpoint.HiddenTable) bool {
+		i, exists := tables.byOID[t.OID]
+		return exists && glob.Covers(entry, tables.names[i])
+	}
+	for _, old := range former {
 		if isName(old) && slices.ContainsFunc(known[old], isCovered) { // with its former tables and partitions
 			before = slices.Concat(before, known[old])
 			continue
