@@ -14,7 +14,7 @@ func TestAFullDiskSaysWhatToDo(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := NewSpill(t.TempDir(), Fan*64, 0)
-	s.Parts[0].file = f
+	s.file.File = f
 	for range 100 {
 		if err = s.Add(0, make([]byte, 30)); err != nil {
 			break

@@ -2,6 +2,7 @@ package fold
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 	"strings"
 
@@ -91,6 +92,11 @@ func (o *Owner) ByHeader(r *kgo.Record) (whose Whose, ok bool) {
 		return Own, true
 	}
 	return Foreign, id != nil
+}
+
+// Sources returns the values of sharing.Header for which ByHeader may return Own.
+func (o *Owner) Sources() []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(o.ids), maps.Keys(o.adopted)))))
 }
 
 // OtherTable reports whether an envelope names another table.

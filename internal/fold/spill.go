@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -26,18 +25,31 @@ const freeSpace = "set TMPDIR, or --temp-dir for verify, to a directory with fre
 // an unlinked file, which disappears with the process. One goroutine writes a spill, and its parts are read
 // afterwards.
 type Spill struct {
-	dir   string
-	quota *quota // nil for none
-	share int64  // bytes of a part in memory
-	level int
-	Parts [Fan]Part
+	file    *spillFile
+	hasUsed bool  // the file
+	share   int64 // bytes of a part in memory
+	level   int
+	Parts   [Fan]Part
 }
+
+// spillFile has what one or more Spills do not keep in memory.
+type spillFile struct {
+	*os.File // nil while no Spill uses it
+	dir      string
+	quota    *quota // nil for none
+	size     int64
+	users    int
+}
+
+// extent is a range of a spillFile.
+type extent struct{ offset, size int64 }
 
 // Part holds the entries of one hash range.
 type Part struct {
 	mem     []byte
 	file    *os.File
-	size    int64 // of the file
+	extents []extent
+	size    int64 // of the extents
 	Entries int
 }
 
@@ -46,7 +58,16 @@ func (p *Part) Bytes() int64 { return p.size + int64(len(p.mem)) }
 
 // NewSpill returns a Spill that keeps limit bytes in memory. level is 0, or one more than that of the part that it splits.
 func NewSpill(dir string, limit int64, level int) *Spill {
-	return &Spill{dir: dir, quota: quotaOf(dir), share: limit / Fan, level: level}
+	return &Spill{file: &spillFile{dir: dir, quota: quotaOf(dir)}, share: limit / Fan, level: level}
+}
+
+// NewSpills returns n Spills that together take the memory and the file of one. Only one may be written at a time.
+func NewSpills(dir string, limit int64, n int) []*Spill {
+	spills, file := make([]*Spill, n), &spillFile{dir: dir, quota: quotaOf(dir)}
+	for i := range spills {
+		spills[i] = &Spill{file: file, share: limit / Fan / int64(n)}
+	}
+	return spills
 }
 
 // PartOf returns the index of the part that has the entries with a hash.
@@ -73,28 +94,40 @@ func (s *Spill) Add(hash uint64, entry []byte) error {
 }
 
 func (s *Spill) write(p *Part) error {
-	if err := s.quota.check(int64(len(p.mem))); err != nil {
+	f := s.file
+	if !s.hasUsed {
+		s.hasUsed = true
+		f.users++
+	}
+	written := extent{f.size, int64(len(p.mem))}
+	if err := f.append(p.mem); err != nil {
 		return err
 	}
-	if p.file == nil {
-		f, err := os.CreateTemp(s.dir, "walrelay-spill-")
-		if err != nil {
+	p.file, p.extents, p.size = f.File, append(p.extents, written), p.size+written.size
+	p.mem = p.mem[:0]
+	if int64(cap(p.mem)) > s.share {
+		p.mem = nil // was grown for one oversized entry
+	}
+	return nil
+}
+
+func (f *spillFile) append(data []byte) (err error) {
+	if err := f.quota.check(int64(len(data))); err != nil {
+		return err
+	}
+	if f.File == nil {
+		if f.File, err = os.CreateTemp(f.dir, "walrelay-spill-"); err != nil {
 			return fmt.Errorf("spill rows to disk: %w; "+freeSpace, err)
 		}
-		p.file = f
 		if err := os.Remove(f.Name()); err != nil {
 			return fmt.Errorf("spill rows to disk: %w", err)
 		}
 	}
-	n, err := p.file.Write(p.mem)
-	p.size += int64(n)
-	s.quota.add(int64(n))
+	n, err := f.Write(data)
+	f.size += int64(n)
+	f.quota.add(int64(n))
 	if err != nil {
 		return fmt.Errorf("spill rows to disk: %w; "+freeSpace, err)
-	}
-	p.mem = p.mem[:0]
-	if int64(cap(p.mem)) > s.share {
-		p.mem = nil // was grown for one oversized entry
 	}
 	return nil
 }
@@ -119,11 +152,18 @@ func (p *Part) Load(buf []byte) ([]byte, error) {
 		buf = make([]byte, n)
 	}
 	buf = buf[:n]
-	if _, err := p.file.ReadAt(buf[:p.size], 0); err != nil {
+	if _, err := io.ReadFull(p.reader(), buf); err != nil {
 		return nil, fmt.Errorf("read spilled rows: %w", err)
 	}
-	copy(buf[p.size:], p.mem)
 	return buf, nil
+}
+
+func (p *Part) reader() io.Reader {
+	readers := make([]io.Reader, 0, len(p.extents)+1)
+	for _, e := range p.extents {
+		readers = append(readers, io.NewSectionReader(p.file, e.offset, e.size))
+	}
+	return io.MultiReader(append(readers, bytes.NewReader(p.mem))...)
 }
 
 // OnDisk reports whether some entries are in a file.
@@ -134,11 +174,10 @@ const readBuffer = 64 << 10
 
 // Each passes the entries to visit, in the order in which they were added. An entry is valid during the call.
 func (p *Part) Each(visit func(entry []byte) error) error {
-	both := io.Reader(bytes.NewReader(p.mem))
-	if p.size > 0 {
-		both = io.MultiReader(io.NewSectionReader(p.file, 0, p.size), both)
+	if p.Entries == 0 {
+		return nil
 	}
-	r := bufio.NewReaderSize(both, int(min(p.Bytes(), readBuffer)))
+	r := bufio.NewReaderSize(p.reader(), int(min(p.Bytes(), readBuffer)))
 	var entry []byte
 	for range p.Entries {
 		size, err := binary.ReadUvarint(r)
@@ -161,17 +200,21 @@ func (p *Part) Split(to *Spill, hash func(key []byte) uint64) error {
 	return p.Each(func(entry []byte) error { return to.Add(hash(EntryKey(entry)), entry) })
 }
 
-// Close releases the memory and the files.
+// Close releases the memory, and the file unless another Spill uses it.
 func (s *Spill) Close() error {
-	var errs []error
-	for i := range s.Parts {
-		if file := s.Parts[i].file; file != nil {
-			errs = append(errs, file.Close())
-		}
-		s.quota.add(-s.Parts[i].size)
-		s.Parts[i] = Part{}
+	clear(s.Parts[:])
+	f := s.file
+	if s.hasUsed {
+		s.hasUsed = false
+		f.users--
 	}
-	return errors.Join(errs...)
+	if f.users > 0 || f.File == nil {
+		return nil
+	}
+	err := f.Close()
+	f.quota.add(-f.size)
+	f.File, f.size = nil, 0
+	return err
 }
 
 // AppendBytes appends the length of b as a varint, and b.
