@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -36,6 +35,7 @@ type gap struct {
 	general      []string // losses that belong to no outbox
 	undone       gapstate.Undone
 	undoneEvents []unsent.UndoneEvent
+	searches     *unsent.Group // nil unless the outboxes were inspected
 	closeFinder  func()
 }
 
@@ -159,10 +159,12 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 			return err
 		}
 	}
+	g.searches = unsent.NewGroup(o, len(names))
 	for _, name := range names {
 		found, err := &outboxGap{name: name}, noFinder
 		if err == nil {
-			err = s.inspectOutbox(ctx, o, found)
+			s.o.Logger.Info().Str("table", name).Msg("comparing the outbox with its topics")
+			found.search, err = g.searches.Add(ctx, name)
 		}
 		if err == nil && found.search == nil { // a mark would end with its member
 			if g.skipsWAL {
@@ -178,16 +180,23 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 			return err
 		}
 	}
+	if err := g.searches.Judge(ctx); err != nil {
+		return err
+	}
+	for _, found := range g.outboxes {
+		if err := s.inspectOutbox(ctx, found); err != nil {
+			return err
+		}
+	}
 	if d.LostCommits {
-		return s.listUndone(ctx, o, noFinder)
+		return s.listUndone(ctx, noFinder)
 	}
 	return nil
 }
 
-func (s *session) inspectOutbox(ctx context.Context, o unsent.Options, found *outboxGap) (err error) {
-	s.o.Logger.Info().Str("table", found.name).Msg("comparing the outbox with its topics")
-	if found.search, err = unsent.Find(ctx, o, found.name); found.search == nil {
-		return err
+func (s *session) inspectOutbox(ctx context.Context, found *outboxGap) error {
+	if found.search == nil {
+		return nil
 	}
 	ids, err := found.search.RepeatedIDs(ctx)
 	if ids != "" {
@@ -210,12 +219,15 @@ func (s *session) inspectOutbox(ctx context.Context, o unsent.Options, found *ou
 
 // addNewRows judges the outbox rows that were written up to the new slot.
 func (g *gap) addNewRows(ctx context.Context) (err error) {
+	if g.searches == nil {
+		return nil
+	}
+	if err := g.searches.AddNewRows(ctx); err != nil {
+		return err
+	}
 	for _, o := range g.outboxes {
 		if o.search == nil {
 			continue
-		}
-		if err := o.search.AddNewRows(ctx); err != nil {
-			return err
 		}
 		if o.selection, err = o.search.Select(); err != nil {
 			return err
@@ -318,15 +330,13 @@ func (g *gap) losses() []string {
 	return lines
 }
 
-func (g *gap) close() (err error) {
+func (g *gap) close() error {
 	if g == nil || g.closeFinder == nil {
 		return nil
 	}
 	g.closeFinder()
-	for _, o := range g.outboxes {
-		if o.search != nil {
-			err = errors.Join(err, o.search.Close())
-		}
+	if g.searches == nil {
+		return nil
 	}
-	return err
+	return g.searches.Close()
 }

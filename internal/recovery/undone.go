@@ -15,10 +15,10 @@ import (
 // storedIDs is how many events of lost commits a warning names. The checkpoint stores it, and the plan has them all.
 const storedIDs = 100
 
-// listUndone finds the events of the lost commits, and gives their outboxes a warning. noFinder is why o has no Finder.
-func (s *session) listUndone(ctx context.Context, o unsent.Options, noFinder error) error {
+// listUndone finds the events of the lost commits, and gives their outboxes a warning. noFinder is why there is no Finder.
+func (s *session) listUndone(ctx context.Context, noFinder error) error {
 	g := s.gap
-	others, isComplete, err := s.findOtherUndone(ctx, o, noFinder)
+	others, isComplete, err := s.findOtherUndone(ctx, noFinder)
 	if err != nil {
 		return err
 	}
@@ -42,9 +42,7 @@ func (s *session) listUndone(ctx context.Context, o unsent.Options, noFinder err
 }
 
 // findOtherUndone reads the event topics that no row leads to, as with after: delete, or for logical messages.
-func (s *session) findOtherUndone(
-	ctx context.Context, o unsent.Options, noFinder error,
-) (events []unsent.UndoneEvent, isComplete bool, _ error) {
+func (s *session) findOtherUndone(ctx context.Context, noFinder error) (events []unsent.UndoneEvent, isComplete bool, _ error) {
 	if s.decision.Fork == 0 || noFinder != nil {
 		return nil, false, nil
 	}
@@ -53,7 +51,7 @@ func (s *session) findOtherUndone(
 		if slices.ContainsFunc(s.gap.outboxes, func(o *outboxGap) bool { return o.search != nil && o.search.HasRead(topic) }) {
 			continue
 		}
-		found, err := unsent.FindUndone(ctx, o, topic)
+		found, err := s.gap.searches.Undone(ctx, topic)
 		if err != nil && !kafka.TopicDenied(err) {
 			return nil, false, err
 		}

@@ -32,6 +32,15 @@ type Letters struct {
 	// Ledger may have outboxes that Options no longer has. It and Producers are from the checkpoint, if there is one.
 	Ledger    Ledger
 	Producers []int64
+
+	byIDColumn map[string]letterIndex // see ByID
+}
+
+// letterIndex has the events with a letter, by outbox and name, and whether each is unsent: a letter is open, or was
+// dismissed.
+type letterIndex struct {
+	unsent  map[string]map[string]bool
+	expired bool // older letters are gone
 }
 
 // NewLetters returns the Letters of a connector with a checkpoint.
@@ -109,49 +118,64 @@ func (l Letters) Find(ctx context.Context) (map[string]Found, error) {
 	return all, l.scan(ctx, start, end, onLetter, onReceipt)
 }
 
-// ByPosition is index for the header position.
+// ByPosition returns whether each event with a letter is unsent, by its header position.
 func (l Letters) ByPosition(ctx context.Context) (map[string]bool, error) {
-	unsent, _, err := l.index(ctx, func(_ string, r *kgo.Record) string { return string(fold.Header(r, "position")) })
-	return unsent, err
+	x, err := l.index(ctx, func(_ string, r *kgo.Record) (string, string) { return "", string(fold.Header(r, "position")) })
+	return x.unsent[""], err
 }
 
-// ByID is index for the event ids of one outbox table.
-func (l Letters) ByID(ctx context.Context, outboxTable, idColumn string) (unsent map[string]bool, expired bool, _ error) {
-	return l.index(ctx, func(table string, r *kgo.Record) string {
-		if table != outboxTable {
-			return ""
-		}
+// ByID is like ByPosition, for the event ids of one outbox table. expired means that older letters are gone. One read
+// of the topic serves all outboxes with that idColumn, so later letters need a new Letters.
+func (l *Letters) ByID(ctx context.Context, outboxTable, idColumn string) (unsent map[string]bool, expired bool, err error) {
+	x, isRead := l.byIDColumn[idColumn]
+	if isRead {
+		return x.unsent[outboxTable], x.expired, nil
+	}
+	x, err = l.index(ctx, func(table string, r *kgo.Record) (string, string) {
 		inRow := fold.Member(fold.Member(r.Value, `"row"`), strconv.Quote(idColumn))
-		return cmp.Or(EventID(r), textOf(inRow)) // the header is there if the id is inside a column
+		return table, cmp.Or(EventID(r), textOf(inRow)) // the header is there if the id is inside a column
 	})
+	if err != nil {
+		return nil, false, err
+	}
+	if l.byIDColumn == nil {
+		l.byIDColumn = map[string]letterIndex{}
+	}
+	l.byIDColumn[idColumn] = x
+	return x.unsent[outboxTable], x.expired, nil
 }
 
-// index reads the whole topic. The result has each event with a letter, unless its name is empty, and whether it is
-// unsent: a letter is open, or was dismissed. expired means that older letters are gone.
+// index reads the whole topic. It leaves out an event whose name is empty.
 //
 // Read the letters before the topics of the events. Otherwise an event that the connector sends in between looks absent,
 // although its letter is closed.
 func (l Letters) index(
-	ctx context.Context, name func(outboxTable string, letter *kgo.Record) string,
-) (unsent map[string]bool, expired bool, _ error) {
+	ctx context.Context, name func(outboxTable string, letter *kgo.Record) (outbox, event string),
+) (letterIndex, error) {
 	start, end, err := l.offsets(ctx)
 	if err != nil {
-		return nil, false, err
+		return letterIndex{}, err
 	}
-	unsent, open := map[string]bool{}, map[place]string{}
+	type named struct{ outbox, event string }
+	unsent, open := map[string]map[string]bool{}, map[place]named{}
 	err = l.scan(ctx, start, end, func(outboxTable string, r *kgo.Record) {
-		if event := name(outboxTable, r); event != "" {
-			unsent[event], open[place{r.Partition, r.Offset}] = false, event
+		table, event := name(outboxTable, r)
+		if event == "" {
+			return
 		}
+		if unsent[table] == nil {
+			unsent[table] = map[string]bool{}
+		}
+		unsent[table][event], open[place{r.Partition, r.Offset}] = false, named{table, event}
 	}, func(x receipt, letter place) {
 		if x.Outcome != outcomeDismissed {
 			delete(open, letter)
 		}
 	})
-	for _, event := range open {
-		unsent[event] = true
+	for _, n := range open {
+		unsent[n.outbox][n.event] = true
 	}
-	return unsent, fold.Span(nil, start) > 0, err
+	return letterIndex{unsent, fold.Span(nil, start) > 0}, err
 }
 
 // IsForeign reports whether a record in a shared topic names another connector.

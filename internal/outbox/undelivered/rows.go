@@ -18,6 +18,8 @@ import (
 // Rows reads the events of one outbox table: from its rows, its topics and its dead letters.
 type Rows struct {
 	Relation *replication.Relation // with its primary key, and the columns that the stream lacks
+	// Registered has whether Decode replaces the key of a record, and its value.
+	Registered [2]bool
 
 	finder *Finder
 	from   *source
@@ -35,7 +37,8 @@ func (f *Finder) OpenRows(ctx context.Context, outbox string) (*Rows, error) {
 	if err != nil || described[from.rel.OID] == nil {
 		return nil, err
 	}
-	return &Rows{Relation: described[from.rel.OID], finder: f, from: from}, nil
+	key, value := from.form.Registered()
+	return &Rows{Relation: described[from.rel.OID], Registered: [2]bool{key, value}, finder: f, from: from}, nil
 }
 
 // Streamed returns the table with only the columns that the stream has.

@@ -16,7 +16,7 @@ const none = math.MinInt64
 // entry is a row or a record in a fold.Spill. Two different events have the same hashes with probability 2^-64.
 type entry struct {
 	id, key, value uint64
-	topic          int   // as in records.index, or otherTopic
+	topic          int   // of a row, as in records.index; of a record, its topicLog.number
 	micros         int64 // when the row was created, or the record was written
 	seq            int64 // its number within its aggregate
 
@@ -24,7 +24,8 @@ type entry struct {
 	lead  int64 // its row number or time
 	xmin  int64
 	flags rowFlags
-	keys  []byte // the texts of Search.keyColumns; valid during a visit
+	keys  []byte  // the texts of Search.keyColumns; valid during a visit
+	found matched // once the row is joined
 
 	// These are for a record.
 	own      bool // this connector has written it
@@ -32,12 +33,13 @@ type entry struct {
 }
 
 // entryWords is the number of an entry's fields besides keys.
-const entryWords = 11
+const entryWords = 14
 
 func (e *entry) append(dst []byte) []byte {
 	for _, word := range [entryWords]uint64{
 		e.id, e.key, e.value, uint64(e.micros), uint64(e.seq), uint64(e.lead), uint64(e.topic), uint64(e.flags),
-		uint64(e.xmin), bit(e.own), bit(e.streamed),
+		uint64(e.xmin), bit(e.own), bit(e.streamed), uint64(e.found.match), uint64(e.found.written.UnixMicro()),
+		bit(e.found.streamed),
 	} {
 		dst = binary.LittleEndian.AppendUint64(dst, word)
 	}
@@ -62,7 +64,7 @@ func parseEntry(b []byte) entry {
 	return entry{
 		id: word(0), key: word(1), value: word(2), micros: int64(word(3)), seq: int64(word(4)), lead: int64(word(5)),
 		topic: int(word(6)), flags: rowFlags(word(7)), xmin: int64(word(8)), own: word(9) == 1, streamed: word(10) == 1,
-		keys: b[8*entryWords:],
+		found: matched{match(word(11)), time.UnixMicro(int64(word(12))), word(13) == 1}, keys: b[8*entryWords:],
 	}
 }
 

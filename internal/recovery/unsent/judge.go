@@ -65,8 +65,9 @@ func (r row) is(f rowFlags) bool { return r.flags&f != 0 }
 // topic is what a topic still has.
 type topic struct {
 	evidence.Topic
-	name  string
-	whole bool // it is uncut, and has never been deleted
+	name   string
+	number int  // of its topicLog
+	whole  bool // it is uncut, and has never been deleted
 	// hasUnmarked means that it reaches back to the first event whose row may lack its mark.
 	hasUnmarked bool
 }

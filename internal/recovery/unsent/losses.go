@@ -1,7 +1,6 @@
 package unsent
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,14 +9,10 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// maxAggregates limits the memory of the search for holes. A purge is unlikely to spare so many.
-const maxAggregates = 200_000
-
 // Purged returns the sign that rows of the gap may have been deleted, or "". Call it before AddNewRows.
 func (s *Search) Purged(ctx context.Context) (string, error) {
-	holes, err := s.countHoles()
-	if err != nil || holes > 0 {
-		return fmt.Sprintf("%d numbers of column %q have neither a row nor an event", holes, s.Table.Order.Sequence.Column), err
+	if s.holes > 0 {
+		return fmt.Sprintf("%d numbers of column %q have neither a row nor an event", s.holes, s.Table.Order.Sequence.Column), nil
 	}
 	// A purge takes the oldest rows first. So it has not reached the gap if a row from before the gap is left.
 	hasRecords := s.records.last.id != 0
@@ -35,8 +30,8 @@ func (s *Search) Purged(ctx context.Context) (string, error) {
 		}
 		return "it has no rows, as when the application deletes each row at once", nil
 	case !wasKnown: // it is newer than the checkpoint
-	case s.isAlone() && s.Table.EventID == s.Table.Order.Lead && s.lowest == s.records.highestID+1: // the gap's first row
-	case hasRecords && s.isAlone() && s.lastRow.id == 0:
+	case s.isAlone && s.Table.EventID == s.Table.Order.Lead && s.lowest == s.records.highestID+1: // the gap's first row
+	case hasRecords && s.isAlone && s.lastRow.id == 0:
 		return "the row of the last delivered event is gone, because it was deleted or the server has lost its commit", nil
 	case hadRecords && s.Rows == s.Send:
 		return "all rows from before the gap are deleted", nil
@@ -55,53 +50,6 @@ SELECT relfilenode = oid AND pg_catalog.pg_relation_size(oid) = 0
 		return false, fmt.Errorf("find out whether %s has had rows: %w", s.Name, err)
 	}
 	return unused && !s.o.Foreign, nil
-}
-
-// span describes some sequence numbers of one aggregate.
-type span struct{ count, lowest, highest int64 }
-
-func (s *span) add(seq int64) {
-	if s.count == 0 {
-		s.lowest, s.highest = seq, seq
-	}
-	s.count, s.lowest, s.highest = s.count+1, min(s.lowest, seq), max(s.highest, seq)
-}
-
-func (s span) holes() int64 { return s.highest - s.lowest + 1 - s.count }
-
-// countHoles returns how many sequence numbers are missing between the aggregates' last events and their last rows. It
-// returns 0 unless the delivered events show that the application leaves no number out.
-func (s *Search) countHoles() (holes int64, err error) {
-	if seq := s.Table.Order.Sequence; !seq.Certain || seq.SharedKey || s.Unjudged > 0 {
-		return 0, nil
-	}
-	aggregates := map[uint64]*struct{ sent, unsent span }{}
-	err = eachEntry(s.open.Parts[:], func(e entry) error {
-		if aggregates[e.key] == nil && len(aggregates) < maxAggregates {
-			aggregates[e.key] = &struct{ sent, unsent span }{}
-		}
-		if a := aggregates[e.key]; a != nil && e.seq != none {
-			a.unsent.add(e.seq)
-		}
-		return nil
-	})
-	err = cmp.Or(err, eachEntry(s.records.spill.Parts[:], func(e entry) error {
-		if a := aggregates[e.key]; a != nil && e.own && e.seq != none {
-			a.sent.add(e.seq)
-		}
-		return nil
-	}))
-	for _, a := range aggregates {
-		switch {
-		case a.sent.count == 0, a.unsent.count == 0:
-		case a.sent.holes() != 0:
-			return 0, err
-		default:
-			a.unsent.add(a.sent.highest)
-			holes += max(a.unsent.holes(), 0)
-		}
-	}
-	return holes, err
 }
 
 // RepeatedIDs returns the warning that new events can have the ids of delivered ones, with the remedy, or "".
@@ -133,7 +81,7 @@ SELECT coalesce(s, ''), CASE WHEN pg_catalog.has_sequence_privilege(s, 'SELECT, 
 		s.Setval = setval
 	}
 	lowest := r.reusedID
-	if last != nil && s.isAlone() {
+	if last != nil && s.isAlone {
 		lowest = min(lowest, *last+1)
 	}
 	ids := fmt.Sprintf("ids %d to %d", lowest, r.highestID)

@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// otherTopic is the number of each topic that no row leads to.
+// otherTopic is the index of each topic that no row leads to.
 const otherTopic = -1
 
-// readOtherTopics spills the records of the topics that the rows can choose, but do not. An UPDATE of the column that
+// readOtherTopics reads the topics that the rows can choose, but do not. An UPDATE of the column that
 // chooses leaves a delivered event there.
 func (s *Search) readOtherTopics(ctx context.Context) error {
 	r := &s.records

@@ -3,11 +3,7 @@ package unsent
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"hash/maphash"
-	"math"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -28,9 +24,6 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// spillMemory is how much of each of the three Spills stays in memory.
-const spillMemory = 32 << 20
-
 // firstRows is after how many rows the read of their topics begins.
 const firstRows = 1000
 
@@ -50,7 +43,7 @@ type Options struct {
 	Fork          checkpoint.LSN  // it lacks the checkpoint's WAL from here on; 0 if it has all
 	Undone        gapstate.Undone // the delivered commits in that WAL
 	NextXID       checkpoint.XID
-	// Unattended means that no person decides, so AddNewRows finds no row likely. The caller must refuse those of Find.
+	// Unattended means that no person decides, so AddNewRows finds no row likely. The caller must refuse those of Judge.
 	Unattended bool
 }
 
@@ -58,7 +51,7 @@ type Options struct {
 // ended.
 func (o Options) reusesXIDs() bool { return o.Foreign || o.MayBeRestored }
 
-// Search compares the rows of one outbox with its topics. It must be closed.
+// Search compares the rows of one outbox with its topics.
 type Search struct {
 	Name   string // of the outbox in the checkpoint
 	Table  outbox.Table
@@ -72,9 +65,12 @@ type Search struct {
 	o       Options
 	rows    *undelivered.Rows
 	history history
+	logs    *logs // of the Group
 	records records
 	letters map[string]bool
-	open    *fold.Spill // the rows to send
+	// The rows of a scan go from read to joined, and those to send stay in open.
+	read, joined, open *fold.Spill
+	holes              int64 // see Group.countHoles
 
 	tests     []string // the SQL conditions of rowFlags
 	filled    evidence.FilledTimes
@@ -86,7 +82,8 @@ type Search struct {
 	hadOtherTopics bool
 	possibleTopics []string // that the rows can choose
 	hasUpdates     bool     // so a row may have chosen another of them before
-	seed           maphash.Seed
+	isAlone        bool     // all events of the connector come from this outbox
+	isJudged       bool     // the rows of the first scan are
 	buffer         []byte
 }
 
@@ -106,35 +103,6 @@ type Tally struct {
 	// lowest is the least lead of the rows to send, and highest the greatest of the others.
 	lowest, highest int64
 }
-
-// Find reads an outbox and its topics. It returns nil if the table is gone, or has no entry any more.
-func Find(ctx context.Context, o Options, name string) (_ *Search, err error) {
-	s := &Search{Name: name, o: o, seed: maphash.MakeSeed(), open: newSpill()}
-	s.lowest, s.highest, s.landmarks.oldest = math.MaxInt64, none, map[int]landmark{}
-	s.records = records{index: map[string]int{}, spill: newSpill(), highestID: none, reusedID: math.MaxInt64}
-	if s.rows, err = o.Finder.OpenRows(ctx, name); s.rows == nil || err != nil {
-		return nil, err
-	}
-	if err := s.describe(ctx); err != nil {
-		return nil, err
-	}
-	// With after: delete, no row leads to the topics that show lost commits, and the ids that can repeat.
-	mayLackCommits := o.Foreign || o.Fork != 0 || o.MayBeRestored
-	if mayLackCommits && s.isAlone() {
-		for topic := range o.State.Topics {
-			s.records.topicIndex(topic)
-		}
-	}
-	if err := s.scan(ctx, "true"); err != nil {
-		return nil, errors.Join(err, s.Close())
-	}
-	return s, nil
-}
-
-func newSpill() *fold.Spill { return fold.NewSpill(os.TempDir(), spillMemory, 0) }
-
-// Close releases the temporary files.
-func (s *Search) Close() error { return errors.Join(s.open.Close(), s.records.spill.Close()) }
 
 func (s *Search) describe(ctx context.Context) error {
 	f, rel := s.o.Finder, s.rows.Relation
@@ -166,8 +134,8 @@ func (s *Search) describe(ctx context.Context) error {
 	return s.readHistory(ctx)
 }
 
-// AddNewRows judges the rows that were committed since Find. Call it once the new slot exists.
-func (s *Search) AddNewRows(ctx context.Context) error {
+// scanNewRows reads the rows that were committed since the last scan.
+func (s *Search) scanNewRows(ctx context.Context) error {
 	// A commit that waits for a synchronous standby can precede the slot, and not be visible yet.
 	if _, err := s.Table.AwaitWriters(ctx, s.o.Finder.Conn, time.Now().Add(clockMargin)); err != nil {
 		return err
@@ -178,32 +146,35 @@ func (s *Search) AddNewRows(ctx context.Context) error {
 	return s.scan(ctx, "pg_catalog.age(xmin) >= 0 AND "+outbox.SinceSQL("xmin", s.scanned))
 }
 
-// scan judges the rows that meet a condition.
-func (s *Search) scan(ctx context.Context, condition string) (err error) {
+// scan reads the rows that meet a condition, and their topics.
+func (s *Search) scan(ctx context.Context, condition string) error {
 	visible, err := snapshot.Current(ctx, s.o.Finder.Conn)
 	if err != nil {
 		return err
 	}
-	rows := newSpill()
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	if err := s.readBoth(ctx, condition, rows); err != nil {
+	if err := s.readBoth(ctx, condition, s.read); err != nil {
 		return err
 	}
 	marksSuffice := s.history.allMarked && s.o.SameServer
 	if s.records.unread != nil && !marksSuffice {
 		return s.records.unread
 	}
-	isFirstScan := s.scanned == 0
 	s.scanned, s.history.now = visible.Xmin, time.Now()
-	if err := s.learnTimes(ctx, rows); err != nil {
+	return nil
+}
+
+// judge decides about the joined rows.
+func (s *Search) judge(ctx context.Context) error {
+	if err := s.learnTimes(s.joined); err != nil {
 		return err
 	}
-	if isFirstScan {
-		if err := s.judgeXmins(ctx, rows); err != nil {
+	if !s.isJudged {
+		if err := s.judgeXmins(ctx, s.joined); err != nil {
 			return err
 		}
 	}
-	return s.judgeRows(ctx, rows)
+	s.isJudged = true
+	return cmp.Or(s.judgeRows(s.joined), s.joined.Close(), ctx.Err())
 }
 
 // readBoth spills the rows that meet a condition, and the records of their topics. The first rows show most topics, so
@@ -252,7 +223,7 @@ func (s *Search) readRows(ctx context.Context, condition string, visit func(entr
 	}
 	var keys []byte
 	return s.rows.Each(ctx, condition, expressions, func(event router.Event, values [][]byte) error {
-		e := s.newEntry(s.records.topicIndex(event.Topic), event.ID, event.Key, event.Value)
+		e := s.logs.newEntry(s.records.topicIndex(event.Topic), event.ID, event.Key, event.Value)
 		e.flags, e.xmin = rowFlags(number(values[0])), number(values[1])
 		e.micros, e.lead, e.seq = micros(values[2]), parseLead(values[3]), number(values[4])
 		if _, hasLetter := s.letters[string(event.ID)]; hasLetter {
@@ -282,40 +253,12 @@ func (s *Search) leadIsTime() bool {
 	return oid == pgtype.TimestampOID || oid == pgtype.TimestamptzOID
 }
 
-func (s *Search) newEntry(topic int, id, key, value []byte) entry {
-	hash := func(b []byte) uint64 { return maphash.Bytes(s.seed, b) }
-	return entry{id: hash(id), key: hash(key), value: hash(value), topic: topic}
-}
-
-// isAlone reports whether all events of the connector come from this outbox.
-func (s *Search) isAlone() bool {
-	return absence.HasOneOutbox(s.o.Checkpoint, s.o.Router)
-}
-
-// eachMatch joins rows and records, one part of their Spills at a time.
-func (s *Search) eachMatch(ctx context.Context, rows *fold.Spill, visit func(entry, matched) error) error {
-	byID, alone := recordIndex{last: map[uint64]int{}}, s.isAlone()
-	for part := range rows.Parts {
-		if rows.Parts[part].Entries == 0 {
-			continue
-		}
-		if err := byID.load(s.records.spill, part); err != nil {
-			return err
-		}
-		err := eachEntry(rows.Parts[part:part+1], func(e entry) error { return visit(e, byID.find(e, alone)) })
-		if err = cmp.Or(err, ctx.Err()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (s *Search) judgeRows(ctx context.Context, rows *fold.Spill) error {
+func (s *Search) judgeRows(rows *fold.Spill) error {
 	h := s.history
 	numbered := s.lastRow.id != 0 && s.Table.Order.Serial && !s.records.lastWasRead &&
 		s.records.last.time().After(latest(h.skippedUntil, h.entriesSince))
-	return s.eachMatch(ctx, rows, func(e entry, found matched) error {
-		r, t := row{flags: e.flags, created: e.time(), match: found.match, written: found.written}, *s.records.topics[e.topic]
+	return eachEntry(rows.Parts[:], func(e entry) error {
+		r, t := row{flags: e.flags, created: e.time(), match: e.found.match, written: e.found.written}, *s.records.topics[e.topic]
 		if numbered {
 			r.follows, r.precedes = e.lead > s.lastRow.lead, e.lead < s.lastRow.lead
 		}

@@ -1,13 +1,11 @@
 package unsent
 
 import (
-	"context"
-
 	"github.com/walrelay/walrelay/internal/fold"
 )
 
 // learnTimes compares rows with their events, to find the zone of their times, and those that a migration has filled.
-func (s *Search) learnTimes(ctx context.Context, rows *fold.Spill) error {
+func (s *Search) learnTimes(rows *fold.Spill) error {
 	h, last := &s.history, s.records.last
 	part := rows.PartOf(last.id)
 	err := eachEntry(rows.Parts[part:part+1], func(e entry) error {
@@ -28,9 +26,9 @@ func (s *Search) learnTimes(ctx context.Context, rows *fold.Spill) error {
 		return nil
 	}
 	// The fill seems to have ended before the gap. Any delivered row may contradict that.
-	return s.eachMatch(ctx, rows, func(e entry, found matched) error {
-		if found.match == equal {
-			s.filled.Observe(e.time(), h.offset+h.slack, found.written, h.now)
+	return eachEntry(rows.Parts[:], func(e entry) error {
+		if e.found.match == equal {
+			s.filled.Observe(e.time(), h.offset+h.slack, e.found.written, h.now)
 		}
 		return nil
 	})

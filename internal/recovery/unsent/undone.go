@@ -32,8 +32,14 @@ func (s *Search) HasRead(topic string) bool {
 	return known && s.records.unread == nil
 }
 
-// FindUndone is like Search.Undone, for any event topic.
-func FindUndone(ctx context.Context, o Options, topic string) (events []UndoneEvent, _ error) {
+// Undone is like Search.Undone, for any event topic.
+func (g *Group) Undone(ctx context.Context, topic string) (events []UndoneEvent, _ error) {
+	for name, log := range g.logs.byName {
+		if name.topic == topic && log.err == nil {
+			return log.undone, nil
+		}
+	}
+	o := g.o
 	starts, ends, err := o.Finder.Reader.List(ctx, topic)
 	if err == nil && len(starts[topic]) > 0 {
 		err = o.Finder.Reader.Read(ctx, topic, starts[topic], ends[topic], func(r *kgo.Record) error {

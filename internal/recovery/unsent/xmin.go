@@ -36,7 +36,7 @@ func (s *Search) judgeXmins(ctx context.Context, rows *fold.Spill) (err error) {
 	lacksTime := s.Table.Created == "" || s.filled.TrustsNone()
 	hasOnlyXmins := lacksTime && s.Table.After != outbox.Mark // a mark is an update
 	if hasOnlyXmins {
-		if err := s.eachMatch(ctx, rows, s.addLandmark); err != nil {
+		if err := eachEntry(rows.Parts[:], s.addLandmark); err != nil {
 			return err
 		}
 	}
@@ -64,7 +64,8 @@ func (s *Search) checkYouth(hasOnlyXmins bool) {
 	}
 }
 
-func (s *Search) addLandmark(e entry, found matched) error {
+func (s *Search) addLandmark(e entry) error {
+	found := e.found
 	if found.match == absent {
 		return nil
 	}

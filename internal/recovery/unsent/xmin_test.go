@@ -28,7 +28,7 @@ func searchWith(t *testing.T, deliveries ...delivery) *Search {
 		{Topic: evidence.Topic{First: now, Complete: now, Keeps: 7 * day}},
 	}
 	for _, d := range deliveries {
-		if err := s.addLandmark(entry{xmin: d.xmin}, matched{equal, last.Add(-d.ago), !d.wasRead}); err != nil {
+		if err := s.addLandmark(entry{xmin: d.xmin, found: matched{equal, last.Add(-d.ago), !d.wasRead}}); err != nil {
 			t.Fatal(err)
 		}
 	}
