@@ -37,6 +37,7 @@ type job struct {
 	current     *tablePass
 	err         error // of the current pass
 	took        time.Duration
+	weight      int // of the next pass; see tablePass.nextWeight
 	total       TableReport
 }
 
@@ -64,19 +65,51 @@ func (v *run) work(ctx context.Context, queue <-chan *job, done func(*job)) erro
 		if len(batch) == 0 {
 			return nil
 		}
-		v.compareBatch(ctx, batch)
+		behind := v.awaitBatch(ctx, batch)
 		for _, j := range batch {
-			again, err := v.endPass(ctx, j)
-			switch {
-			case err != nil:
-				return fmt.Errorf("verify %s: %w", j.table, err)
-			case again:
-				waiting = append(waiting, j)
-			default:
-				done(j)
+			if !j.alone {
+				j.step(ctx, func(context.Context) error { return behind })
+				j.step(ctx, j.current.readTopics)
 			}
+			j.compare(ctx)
+		}
+		again, err := v.endPasses(ctx, batch, done)
+		if err != nil {
+			return err
+		}
+		waiting = append(waiting, again...)
+	}
+}
+
+// beginPass starts the next pass of a job.
+func (v *run) beginPass(j *job) *tablePass {
+	j.passes++
+	j.next.final = j.passes >= maxPasses
+	j.current, j.err = v.newPass(j.table, j.next), nil
+	j.current.logStart()
+	return j.current
+}
+
+// compare completes the current pass, whose table and topics are read.
+func (j *job) compare(ctx context.Context) {
+	j.step(ctx, func(context.Context) error { return j.current.compare() })
+	j.err = cmp.Or(j.err, j.current.close())
+}
+
+// endPasses returns the jobs of a batch that need another pass, and calls done for the others.
+func (v *run) endPasses(ctx context.Context, batch []*job, done func(*job)) (waiting []*job, _ error) {
+	for _, j := range batch {
+		again, err := v.endPass(ctx, j)
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("verify %s: %w", j.table, err)
+		case again:
+			waiting = append(waiting, j)
+		default:
+			done(j)
 		}
 	}
+	return waiting, nil
 }
 
 // readBatch starts a pass for the next jobs, and reads their tables. A job that runs alone does its whole pass.
@@ -96,11 +129,7 @@ func (v *run) readBatch(ctx context.Context, waiting []*job, queue <-chan *job) 
 			break
 		}
 		batch, waiting = append(batch, j), waiting[1:]
-		j.passes++
-		j.next.final = j.passes >= maxPasses
-		c := v.newPass(j.table, j.next)
-		j.current, j.err = c, nil
-		c.logStart()
+		c := v.beginPass(j)
 		j.step(ctx, c.prepare)
 		if j.alone {
 			j.step(ctx, c.readBoth)
@@ -117,28 +146,20 @@ func (v *run) readBatch(ctx context.Context, waiting []*job, queue <-chan *job) 
 	return batch, waiting
 }
 
-// compareBatch waits for the connector once, and completes the passes of a batch.
-func (v *run) compareBatch(ctx context.Context, batch []*job) {
+// awaitBatch waits for the connector once, for all passes of a batch.
+func (v *run) awaitBatch(ctx context.Context, batch []*job) error {
 	var lsn checkpoint.LSN
 	for _, j := range batch {
 		if j.err == nil && !j.alone {
 			lsn = max(lsn, j.current.lsn)
 		}
 	}
-	var behind error
-	if lsn > 0 {
-		v.known = nil
-		_, behind = v.waitCaughtUp(ctx, lsn)
+	if lsn == 0 {
+		return nil
 	}
-	for _, j := range batch {
-		c := j.current
-		if !j.alone {
-			j.step(ctx, func(context.Context) error { return behind })
-			j.step(ctx, c.readTopics)
-		}
-		j.step(ctx, func(context.Context) error { return c.compare() })
-		j.err = cmp.Or(j.err, c.close())
-	}
+	v.known = nil
+	_, err := v.waitCaughtUp(ctx, lsn)
+	return err
 }
 
 // endPass adds the current pass to the job's total, and reports whether another is needed. A refusal is a result.
@@ -171,6 +192,7 @@ func (v *run) endPass(ctx context.Context, j *job) (again bool, err error) {
 		c.audit.passed(c.first())
 		j.next, again = c.next()
 		if again {
+			j.weight = c.nextWeight(j.next)
 			return true, nil
 		}
 		if j.total.Differences() == 0 && !c.audit.differs() && c.audit.search() == nil {

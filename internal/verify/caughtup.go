@@ -27,6 +27,8 @@ const (
 	// peekLimit and peekTimeout bound the peek at a stopped connector's slot.
 	peekLimit   = 10000
 	peekTimeout = "30s"
+	// postgresEpoch is the start of 2000, in Unix microseconds.
+	postgresEpoch = 946_684_800_000_000
 )
 
 // stoppedError is the refusal for a connector that does not hold its slot, and has not delivered everything.
@@ -44,12 +46,22 @@ type slotWatch struct {
 	mu            sync.Mutex
 	inactiveSince time.Time      // when the slot was found inactive, or zero
 	delivered     checkpoint.LSN // the stopped connector has nothing left to deliver up to here
+	// restarts means that a restart may be under way: the slot was active, or its first undelivered commit is recent.
+	restarts bool
+	// onlyReports means that the caller does not refuse a backlog, so a recent commit is no reason to wait.
+	onlyReports bool
 }
 
 // slotReader asks the server about the connector's slot.
 type slotReader interface {
 	running(ctx context.Context) (bool, error)
-	firstPendingCommit(ctx context.Context, at checkpoint.Position, lsn checkpoint.LSN) (checkpoint.LSN, error)
+	firstPendingCommit(ctx context.Context, at checkpoint.Position, lsn checkpoint.LSN) (pendingCommit, error)
+}
+
+// pendingCommit is an undelivered transaction. The zero value is none.
+type pendingCommit struct {
+	lsn checkpoint.LSN
+	age time.Duration // by the server's clock
 }
 
 // waitCaughtUp waits until everything that ends at or before lsn is in the topics.
@@ -60,8 +72,14 @@ func (v *run) waitCaughtUp(ctx context.Context, lsn checkpoint.LSN) (checkpoint.
 		if err != nil || cp.Position.LSN >= lsn {
 			return cp, err
 		}
-		if done, err := v.slot.stoppedAndDelivered(ctx, v, cp.Position, lsn); done || err != nil {
+		switch done, err := v.slot.stoppedAndDelivered(ctx, v, cp.Position, lsn); {
+		case err != nil:
 			return cp, v.explainWait(ctx, err)
+		case done:
+			if v.peekedTo < lsn { // the connector may have stopped only after cp
+				v.known, v.peekedTo = nil, lsn
+			}
+			return v.checkpoint(ctx)
 		}
 		if time.Now().After(deadline) {
 			return cp, v.explainWait(ctx, &checkpoint.Refusal{
@@ -78,7 +96,8 @@ func (v *run) waitCaughtUp(ctx context.Context, lsn checkpoint.LSN) (checkpoint.
 }
 
 // stoppedAndDelivered reports whether the connector is stopped, and has nothing to deliver between at and lsn. It
-// refuses if a stopped connector has.
+// refuses if a stopped connector has. A peek proves the first at once. But it holds the slot, and a refusal would be
+// premature during a restart, so any sign of one is waited out.
 func (w *slotWatch) stoppedAndDelivered(
 	ctx context.Context, slot slotReader, at checkpoint.Position, lsn checkpoint.LSN,
 ) (bool, error) {
@@ -87,7 +106,8 @@ func (w *slotWatch) stoppedAndDelivered(
 	if w.delivered >= lsn {
 		return true, nil
 	}
-	if stopped, err := w.stoppedLocked(ctx, slot); err != nil || !stopped {
+	stopped, err := w.stoppedLocked(ctx, slot)
+	if mayReturn := w.restarts && !stopped; err != nil || mayReturn {
 		return false, err
 	}
 	pending, err := slot.firstPendingCommit(ctx, at, lsn)
@@ -96,9 +116,12 @@ func (w *slotWatch) stoppedAndDelivered(
 		return false, nil // the connector has just started, or another verify peeks
 	case err != nil:
 		return false, err
-	case pending != 0:
+	case pending.lsn != 0 && pending.age < inactiveTimeout && !stopped && !w.onlyReports:
+		w.restarts = true
+		return false, nil
+	case pending.lsn != 0:
 		backlog := fmt.Sprintf("the transaction that committed at %s is not in Kafka: its checkpoint is at %s, "+
-			"the database at %s", pending, at, lsn)
+			"the database at %s", pending.lsn, at, lsn)
 		return false, &stoppedError{backlog: backlog, refusal: &checkpoint.Refusal{
 			What:   "the connector is not running, and " + backlog,
 			Risk:   "undelivered changes would be reported as differences",
@@ -122,7 +145,7 @@ func (w *slotWatch) stoppedLocked(ctx context.Context, slot slotReader) (bool, e
 	case err != nil:
 		return false, err
 	case active:
-		w.inactiveSince = time.Time{}
+		w.inactiveSince, w.restarts = time.Time{}, true
 		return false, nil
 	case w.inactiveSince.IsZero():
 		w.inactiveSince = time.Now()
@@ -155,38 +178,40 @@ func (v *run) running(ctx context.Context) (active bool, err error) {
 	}
 }
 
-// firstPendingCommit returns the first commit in the slot, up to lsn, that the position does not include, or 0 if
-// there is none. It does not advance the slot.
+// firstPendingCommit returns the first commit in the slot, up to lsn, that the position does not include. It does
+// not advance the slot.
 func (v *run) firstPendingCommit(
 	ctx context.Context, at checkpoint.Position, lsn checkpoint.LSN,
-) (first checkpoint.LSN, err error) {
+) (first pendingCommit, err error) {
 	conn, err := v.o.Connect(ctx)
 	if err != nil {
-		return 0, err
+		return first, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // best effort
 	if _, err := conn.Exec(ctx, "SET statement_timeout = '"+peekTimeout+"'"); err != nil {
-		return 0, fmt.Errorf("peek at changes after the checkpoint: %w", err)
+		return first, fmt.Errorf("peek at changes after the checkpoint: %w", err)
 	}
 	var names []string
 	for _, name := range v.names {
 		names = append(names, pgx.Identifier{name}.Sanitize())
 	}
-	rows, _ := conn.Query(ctx, `SELECT data FROM pg_catalog.pg_logical_slot_peek_binary_changes(
+	rows, _ := conn.Query(ctx, `SELECT data, pg_catalog.now() FROM pg_catalog.pg_logical_slot_peek_binary_changes(
 		$1, $2::text::pg_catalog.pg_lsn, $3, 'proto_version', '1', 'publication_names', $4, 'messages', $5)`,
 		v.o.Slot, lsn.String(), peekLimit, strings.Join(names, ","),
 		strconv.FormatBool(len(v.o.Messages) > 0)) // ForEachRow returns the error
 	n := 0
-	var commit checkpoint.LSN
+	var commit pendingCommit
 	var data []byte
-	_, err = pgx.ForEachRow(rows, []any{&data}, func() error {
+	var now time.Time
+	_, err = pgx.ForEachRow(rows, []any{&data, &now}, func() error {
 		n++
-		const begin = 'B' // followed by the commit LSN
+		const begin = 'B' // followed by the commit's LSN and time
 		switch {
-		case len(data) >= 9 && data[0] == begin:
-			commit = checkpoint.LSN(binary.BigEndian.Uint64(data[1:]))
+		case len(data) >= 17 && data[0] == begin:
+			commit.lsn = checkpoint.LSN(binary.BigEndian.Uint64(data[1:]))
+			commit.age = now.Sub(time.UnixMicro(postgresEpoch + int64(binary.BigEndian.Uint64(data[9:]))))
 		case v.isChange(data):
-			if first == 0 && !at.HasTransaction(commit) {
+			if first.lsn == 0 && !at.HasTransaction(commit.lsn) {
 				first = commit
 			}
 		}
@@ -194,9 +219,9 @@ func (v *run) firstPendingCommit(
 	})
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("peek at changes after the checkpoint: %w",
+		return pendingCommit{}, fmt.Errorf("peek at changes after the checkpoint: %w",
 			replication.SlotPrivilegeError(conn.Config().User, err))
-	case first == 0 && n >= peekLimit:
+	case first.lsn == 0 && n >= peekLimit:
 		return commit, nil // there may be more
 	}
 	return first, nil

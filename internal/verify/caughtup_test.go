@@ -14,28 +14,29 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// idleSlot has nothing to deliver. Like PostgreSQL's, it is held for the duration of a peek.
+// idleSlot has nothing to deliver, unless pending is set. Like PostgreSQL's, it is held for the duration of a peek.
 type idleSlot struct {
-	held  atomic.Bool
-	peeks atomic.Int32
+	held    atomic.Bool
+	peeks   atomic.Int32
+	pending pendingCommit
 }
 
 // running answers as just before somebody takes the slot.
 func (*idleSlot) running(context.Context) (bool, error) { return false, nil }
 
-func (s *idleSlot) firstPendingCommit(context.Context, checkpoint.Position, checkpoint.LSN) (checkpoint.LSN, error) {
+func (s *idleSlot) firstPendingCommit(context.Context, checkpoint.Position, checkpoint.LSN) (pendingCommit, error) {
 	s.peeks.Add(1)
 	if !s.held.CompareAndSwap(false, true) {
-		return 0, &pgconn.PgError{Code: replication.CodeObjectInUse}
+		return pendingCommit{}, &pgconn.PgError{Code: replication.CodeObjectInUse}
 	}
 	runtime.Gosched()
 	s.held.Store(false)
-	return 0, nil
+	return s.pending, nil
 }
 
 func TestWorkersShareOnePeekAtAStoppedConnectorsSlot(t *testing.T) {
 	var slot idleSlot
-	w := &slotWatch{inactiveSince: time.Now().Add(-inactiveTimeout)}
+	w := &slotWatch{}
 	var workers sync.WaitGroup
 	for range 8 {
 		workers.Go(func() {
@@ -52,11 +53,33 @@ func TestWorkersShareOnePeekAtAStoppedConnectorsSlot(t *testing.T) {
 
 func TestASlotThatIsTakenBeforeThePeekIsWaitedFor(t *testing.T) {
 	var slot idleSlot
-	w := &slotWatch{inactiveSince: time.Now().Add(-inactiveTimeout)}
+	w := &slotWatch{}
 	for _, held := range []bool{true, false} {
 		slot.held.Store(held)
 		if done, err := w.stoppedAndDelivered(t.Context(), &slot, checkpoint.Position{}, 100); done == held || err != nil {
 			t.Errorf("held: %v, delivered: %v, %v", held, done, err)
+		}
+	}
+}
+
+func TestOnlyASignOfARestartIsWaitedOut(t *testing.T) {
+	recent, old := pendingCommit{50, time.Second}, pendingCommit{50, time.Hour}
+	for name, tt := range map[string]struct {
+		watch   *slotWatch
+		pending pendingCommit
+		refused bool
+		peeks   int32
+	}{
+		"an old backlog":          {&slotWatch{}, old, true, 1},
+		"a recent backlog":        {&slotWatch{}, recent, false, 1},
+		"the same for find":       {&slotWatch{onlyReports: true}, recent, true, 1},
+		"a slot that was active":  {&slotWatch{restarts: true}, old, false, 0},
+		"no restart has followed": {&slotWatch{restarts: true, inactiveSince: time.Now().Add(-inactiveTimeout)}, recent, true, 1},
+	} {
+		slot := idleSlot{pending: tt.pending}
+		done, err := tt.watch.stoppedAndDelivered(t.Context(), &slot, checkpoint.Position{}, 100)
+		if done || checkpoint.IsRefusal(err) != tt.refused || slot.peeks.Load() != tt.peeks {
+			t.Errorf("%s: delivered: %v, error %v, %d peeks", name, done, err, slot.peeks.Load())
 		}
 	}
 }

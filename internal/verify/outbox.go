@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -163,11 +164,11 @@ func cutEvent(b []byte) (key, value []byte) {
 
 // readTopics spills the events of every topic that a row routes to.
 func (e *events) readTopics(ctx context.Context, c *tablePass, out *fold.Spill) error {
-	letters, err := c.letters(ctx)
+	letters, err := c.sharedLetters(ctx)
 	if err != nil {
 		return err
 	}
-	e.moved.letters = letters
+	e.moved.letters = *letters
 	if e.dead, _, err = letters.ByID(ctx, c.table.String(), c.form.IDColumn()); err != nil {
 		return err
 	}
@@ -176,25 +177,45 @@ func (e *events) readTopics(ctx context.Context, c *tablePass, out *fold.Spill) 
 	if len(topics) > maxFound {
 		c.report.Topic = fmt.Sprintf("%s and %d more", strings.Join(topics[:maxFound], ","), len(topics)-maxFound)
 	}
-	for _, topic := range topics {
-		s := &eventRecords{topic: topic, c: c, out: out}
-		if err := readEvents(ctx, c, topic, s.add); err != nil {
+	topics = append(topics, e.moved.searched()...)
+	slices.Sort(topics) // see readTogether
+	for _, topic := range slices.Compact(topics) {
+		if c.eventTopics[topic] {
+			err = readEvents(ctx, c, topic, (&eventRecords{topic: topic, c: c, out: out}).add)
+		} else {
+			err = e.moved.readOther(ctx, c, topic)
+		}
+		if err != nil {
 			return err
 		}
 	}
-	return e.moved.finish(ctx, c)
+	return e.moved.finish(ctx)
+}
+
+// sharedLetters is like letters, but all outboxes get the same until the checkpoint is read again. What they read has
+// every letter up to that checkpoint.
+func (v *run) sharedLetters(ctx context.Context) (*undelivered.Letters, error) {
+	if v.known == nil || v.since.letters == nil {
+		letters, err := v.letters(ctx)
+		if err != nil {
+			return nil, err
+		}
+		v.since.letters = &letters
+	}
+	return v.since.letters, nil
 }
 
 // readEvents calls handle for each decoded record of an event topic.
-func readEvents(ctx context.Context, c *tablePass, topic string, handle func(*kgo.Record) error) error {
-	start, end, err := c.listOffsets(ctx, topic)
-	if checkpoint.IsRefusal(err) {
+func readEvents(ctx context.Context, c *tablePass, topic string, handle recordHandler) error {
+	exists := false
+	err := c.readTopic(ctx, topic, func(_, _ fold.Offsets) (recordHandler, error) {
+		exists = true
+		return withoutForeign(c.owner, c.decoded(ctx, handle)), nil
+	})
+	switch {
+	case !exists && checkpoint.IsRefusal(err):
 		return nil // its events are missing
-	}
-	if err != nil {
-		return err
-	}
-	if err := c.Topics.Read(ctx, topic, start, end, withoutForeign(c.owner, c.decoded(ctx, handle))); err != nil {
+	case err != nil:
 		return err
 	}
 	return c.checkRetained(ctx, topic)

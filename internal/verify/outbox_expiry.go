@@ -97,7 +97,14 @@ func (c *tablePass) gapState(ctx context.Context) (gapstate.State, error) {
 	if err != nil {
 		return gapstate.State{}, err
 	}
-	return gapstate.Of(cp)
+	if c.since.state == nil {
+		state, err := gapstate.Of(cp)
+		if err != nil {
+			return state, err
+		}
+		c.since.state = &state
+	}
+	return *c.since.state, nil
 }
 
 // observe must see each row. If it finds that times are filled, that counts for the earlier rows in the next pass. Each
@@ -186,10 +193,20 @@ func (c *tablePass) replayCommand(ctx context.Context) (string, error) {
 	return advise.ReplayOutbox(table, outbox.SinceSQL("xmin", x.gap.Horizon), true), nil
 }
 
+// renamedTopic is a topic, and eventExpiry.renamed of an outbox.
+type renamedTopic struct {
+	topic   string
+	renamed time.Time
+}
+
 func (c *tablePass) retainedBy(ctx context.Context, topic string) (retained, error) {
 	x := &c.events.expiry
 	r, known := x.topics[topic]
 	if known {
+		return r, nil
+	}
+	if r, known = c.since.topics[renamedTopic{topic, x.renamed}]; known && c.known != nil {
+		x.topics[topic] = r
 		return r, nil
 	}
 	past, err := c.pastOf(ctx, topic)
@@ -209,7 +226,7 @@ func (c *tablePass) retainedBy(ctx context.Context, topic string) (retained, err
 		past.compacted = now
 	}
 	r.Topic, r.wasCompacted = r.Since(past.end(), now), !past.compacted.IsZero()
-	x.topics[topic] = r
+	x.topics[topic], c.since.topics[renamedTopic{topic, x.renamed}] = r, r
 	return r, nil
 }
 

@@ -85,22 +85,28 @@ func (m *movedRows) addRecord(c *tablePass, topic string, r *kgo.Record) error {
 	return m.search.AddRecord(e, r.Timestamp, sharesIDs)
 }
 
-// finish reads the topics that no row leads to, and completes the search.
-func (m *movedRows) finish(ctx context.Context, c *tablePass) error {
+// searched returns the topics that the search must see.
+func (m *movedRows) searched() []string {
 	if m.search == nil {
 		return nil
 	}
-	for _, topic := range m.topics {
-		if c.eventTopics[topic] {
-			continue
-		}
-		add := func(r *kgo.Record) error { return m.addRecord(c, topic, r) }
-		err := readEvents(ctx, c, topic, add)
-		// A topic may be retired, or another outbox's. Without a sign of updates, it is no reason to fail.
-		isDispensable := kafka.TopicDenied(err) && len(m.former) == 0
-		if err != nil && !isDispensable {
-			return err
-		}
+	return m.topics
+}
+
+// readOther reads one of those that no row leads to.
+func (m *movedRows) readOther(ctx context.Context, c *tablePass, topic string) error {
+	err := readEvents(ctx, c, topic, func(r *kgo.Record) error { return m.addRecord(c, topic, r) })
+	// A topic may be retired, or another outbox's. Without a sign of updates, it is no reason to fail.
+	if isDispensable := kafka.TopicDenied(err) && len(m.former) == 0; isDispensable {
+		return nil
+	}
+	return err
+}
+
+// finish completes the search.
+func (m *movedRows) finish(ctx context.Context) error {
+	if m.search == nil {
+		return nil
 	}
 	return m.search.Join(ctx)
 }

@@ -36,7 +36,7 @@ func TestWhichRecordOfAnotherTopicIsTheEventOfARow(t *testing.T) {
 				}
 			}
 			c := &tablePass{run: &run{}}
-			c.Topics, c.eventTopics = deniedTopics{}, map[string]bool{"order": true, "payment": true}
+			c.Topics = deniedTopics{}
 			m := &movedRows{topics: []string{"order", "payment", "retired"}, isAlone: true}
 			defer func() { must(m.close()) }()
 			id, key := []byte(tt.id), []byte("1")
@@ -44,7 +44,8 @@ func TestWhichRecordOfAnotherTopicIsTheEventOfARow(t *testing.T) {
 			must(err)
 			headers := []kgo.RecordHeader{{Key: "id", Value: id}}
 			must(m.addRecord(c, "order", &kgo.Record{Key: key, Value: []byte(tt.value), Headers: headers}))
-			must(m.finish(t.Context(), c))
+			must(m.readOther(t.Context(), c, "retired"))
+			must(m.finish(t.Context()))
 			if got := m.has(row{value: []byte{rowRequired, byte(number)}}); got != tt.want {
 				t.Errorf("got %t", got)
 			}

@@ -33,7 +33,7 @@ type Probe struct {
 func OpenProbe(ctx context.Context, o Options) (*Probe, error) {
 	o.Memory, o.TempDir = DefaultMemory, os.TempDir()
 	o.WaitingEvent = nil // the caller asks before it waits
-	v := &run{o: o, began: time.Now(), slot: &slotWatch{}}
+	v := &run{o: o, began: time.Now(), slot: &slotWatch{onlyReports: true}}
 	_, k, closeRun, err := v.open(ctx)
 	if err != nil {
 		return nil, err

@@ -62,7 +62,7 @@ func withoutForeign(owner *fold.Owner, handle func(*kgo.Record) error) func(*kgo
 // record of one to the row of another. Otherwise the records of others are left out.
 func (c *tablePass) splitByOwner(ctx context.Context, s *records) func(*kgo.Record) error {
 	own := c.decoded(ctx, s.add)
-	if shared := s.owner.Sharing(); !shared.Shared || shared.Field != "" || s.keyless {
+	if !c.sharesKeys() {
 		return withoutForeign(s.owner, own)
 	}
 	registered, _ := c.form.Registered()
@@ -81,6 +81,12 @@ func (c *tablePass) splitByOwner(ctx context.Context, s *records) func(*kgo.Reco
 		}
 		return s.addForeign(r, kind)
 	}
+}
+
+// sharesKeys reports whether the records of other tables can change this table's rows in a consumer.
+func (c *tablePass) sharesKeys() bool {
+	shared := c.owner.Sharing()
+	return shared.Shared && shared.Field == "" && !c.keyless && !c.table.Outbox
 }
 
 // foreignKind returns what the record of another table does to its key, and whether this pass needs it. The first

@@ -18,7 +18,7 @@ import (
 )
 
 // maxDeferred returns how many keys may be deferred before the next pass covers all keys instead.
-func (c *tablePass) maxDeferred() int { return int(c.o.Memory / 512) }
+func (v *run) maxDeferred() int { return int(v.o.Memory / 512) }
 
 // tablePass is the state of one pass over one table.
 type tablePass struct {
@@ -60,6 +60,11 @@ type tablePass struct {
 	overlap    *overlap // nil unless a search may read its topic beside the table
 	comparison comparison
 	events     events
+
+	// These are set for a pass that shares its topics with others; see together.go.
+	await      func(*topicRead)
+	companions int // in its batch
+	common     int // records of the keys that commonEvents has deferred
 }
 
 func (c *tablePass) kind() string {
@@ -220,7 +225,7 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 	k := &c.comparison
 	*k = comparison{
 		pass: c.pass, dir: c.o.TempDir, budget: c.o.Memory / 4, threshold: ^uint64(0), report: &c.report,
-		deferred: newKeySet(c.maxDeferred()), compareKey: compareColumns,
+		deferred: newKeySet(c.maxDeferred() * batchTables / max(c.companions, batchTables)), compareKey: compareColumns,
 	}
 	if c.digests {
 		k.compareKey = compareDigests

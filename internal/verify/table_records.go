@@ -57,27 +57,16 @@ func (c *tablePass) spillRecords(ctx context.Context, cp checkpoint.Checkpoint, 
 	if c.table.Outbox {
 		return c.events.readTopics(ctx, c, c.records)
 	}
-	start, end, err := c.listOffsets(ctx, k.topic)
+	var s *records
+	var end fold.Offsets
+	err := c.readTopic(ctx, k.topic, func(start, to fold.Offsets) (_ recordHandler, err error) {
+		if s, err = c.newRecords(ctx, cp, lsn, start); err != nil {
+			return nil, err
+		}
+		end = to
+		return c.splitByOwner(ctx, s), nil
+	})
 	if err != nil {
-		return err
-	}
-	c.expiry = fold.Expiry{}
-	c.expiry.Continue(nil, content.CleanupOf(c.member).Replaced(), start)
-	c.deleted = len(c.expiry) > 0
-	s := &records{
-		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: lsn, visibleBelow: c.visibleBelow, begin: c.ends,
-		before: c.before, keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
-		threshold: k.threshold, out: c.records, truncated: map[int32]order{}, last: map[int32]*partitionState{},
-		spelling: c.spelling,
-		report:   &c.report, comparer: k, moved: c.moved, owner: c.owner, completing: c.expectsCompletedRows() && !c.keyless,
-	}
-	if s.neighbors, err = c.hasNeighbors(cp); err != nil {
-		return err
-	}
-	if err := c.noteCompaction(ctx); err != nil {
-		return err
-	}
-	if err := c.Topics.Read(ctx, k.topic, start, end, c.splitByOwner(ctx, s)); err != nil {
 		return err
 	}
 	if err := c.readNewerRecords(ctx, s, end); err != nil {
@@ -95,4 +84,25 @@ func (c *tablePass) spillRecords(ctx context.Context, cp checkpoint.Checkpoint, 
 		return errRetry
 	}
 	return c.noteRetention(ctx)
+}
+
+// newRecords prepares the read of a table's topic, which begins at start.
+func (c *tablePass) newRecords(
+	ctx context.Context, cp checkpoint.Checkpoint, lsn checkpoint.LSN, start fold.Offsets,
+) (s *records, err error) {
+	k := &c.comparison
+	c.expiry = fold.Expiry{}
+	c.expiry.Continue(nil, content.CleanupOf(c.member).Replaced(), start)
+	c.deleted = len(c.expiry) > 0
+	s = &records{
+		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: lsn, visibleBelow: c.visibleBelow, begin: c.ends,
+		before: c.before, keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
+		threshold: k.threshold, out: c.records, truncated: map[int32]order{}, last: map[int32]*partitionState{},
+		spelling: c.spelling,
+		report:   &c.report, comparer: k, moved: c.moved, owner: c.owner, completing: c.expectsCompletedRows() && !c.keyless,
+	}
+	if s.neighbors, err = c.hasNeighbors(cp); err != nil {
+		return nil, err
+	}
+	return s, c.noteCompaction(ctx)
 }

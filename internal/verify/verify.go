@@ -18,12 +18,14 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/registry"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -75,8 +77,11 @@ type run struct {
 	readers Readers  // nil until a table is read
 
 	known *checkpoint.Checkpoint // see checkpoint
-	slot  *slotWatch             // shared by all workers
-	began time.Time
+	since sinceKnown
+	// peekedTo is how far a peek had found nothing to deliver before known was read.
+	peekedTo checkpoint.LSN
+	slot     *slotWatch // shared by all workers
+	began    time.Time
 	// overdue is the checkpoint with which waitForRead has last timed out, or nil.
 	overdue *checkpoint.Checkpoint
 
@@ -84,6 +89,13 @@ type run struct {
 	rounds map[uint32]*round // by OID
 	paced  *pacedTopics
 	meter  *audit.Meter
+}
+
+// sinceKnown is what was read for one outbox since the checkpoint, and serves the others. Each is nil until then.
+type sinceKnown struct {
+	state   *gapstate.State
+	letters *undelivered.Letters
+	topics  map[renamedTopic]retained
 }
 
 // Run compares the tables and returns a report. A table that cannot be compared is marked as refused, and the
@@ -243,7 +255,7 @@ func (v *run) checkpoint(ctx context.Context) (checkpoint.Checkpoint, error) {
 	case !found:
 		return cp, v.notStarted("the checkpoint topic " + v.o.Checkpoint.Topic + " holds no checkpoint")
 	}
-	v.known = &cp
+	v.known, v.since = &cp, sinceKnown{topics: map[renamedTopic]retained{}}
 	return cp, nil
 }
 

@@ -34,7 +34,12 @@ type Progress struct {
 func (v *run) compareAll(
 	ctx context.Context, o Options, db replication.Database, k *connector.Kafka, tables []snapshot.Table,
 ) ([]TableReport, error) {
-	n, err := v.countWorkers(ctx, len(tables))
+	jobs := make([]*job, len(tables))
+	for i, t := range tables {
+		jobs[i] = newJob(t, len(tables) == 1)
+	}
+	groups, queue := v.groupByTopic(jobs)
+	n, err := v.countWorkers(ctx, len(groups)+len(queue))
 	if err != nil {
 		return nil, err
 	}
@@ -56,12 +61,6 @@ func (v *run) compareAll(
 			return nil, err
 		}
 	}
-	jobs, queue := make([]*job, len(tables)), make(chan *job, len(tables))
-	for i, t := range tables {
-		jobs[i] = newJob(t, len(tables) == 1)
-		queue <- jobs[i]
-	}
-	close(queue)
 	done := reportProgress(tables, o.OnProgress)
 	g, gctx := errgroup.WithContext(ctx)
 	for _, w := range workers {
@@ -69,7 +68,14 @@ func (v *run) compareAll(
 			w.o.Memory = o.Memory / int64(n)
 			w.Topics = fold.NewReader(k.Client, w.o.Memory)
 		}
-		g.Go(func() error { return w.work(gctx, queue, done) })
+		g.Go(func() error {
+			for group := range groups {
+				if err := w.workTogether(gctx, group, done); err != nil {
+					return err
+				}
+			}
+			return w.work(gctx, queue, done)
+		})
 	}
 	if err := g.Wait(); err != nil {
 		return nil, err
