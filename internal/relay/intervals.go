@@ -12,7 +12,7 @@ import (
 type Intervals struct {
 	Sample  time.Duration // lag, and requests for snapshots; 1 s
 	Catalog time.Duration // tables, publications and partitions; 5 s
-	Idle    time.Duration // between two checkpoints that carry no records; 2 s
+	Idle    time.Duration // between two checkpoints that carry no records, on average; 2 s
 	Anchor  time.Duration // position of the anchor slot; 2 s
 
 	CatalogHold pollhold.File // only tests set it

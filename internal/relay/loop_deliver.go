@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -24,6 +25,8 @@ const (
 	abandonAfter = 3 * time.Second
 	// visibleTimeout is ten times what a busy broker needs to write its transaction markers.
 	visibleTimeout = 2 * time.Second
+	// idleBurst is how many idle intervals can be saved up; see idleDue.
+	idleBurst = 4
 )
 
 // batches holds the loop's two batches. One is current, and the other is either spare or in flight.
@@ -36,12 +39,14 @@ type batches struct {
 	deliveries chan delivery // to the deliverer
 	outcomes   chan error    // from the deliverer
 
-	stalled       bool      // the current batch must be sent before another event is read
-	urgent        bool      // the server is waiting for a confirmation
-	catchingUp    bool      // the server is sending a backlog
-	firstRecordAt time.Time // when the current batch got its first record
-	lastEventAt   time.Time // start of the last round that read an event
-	deliveredAt   time.Time // when the last delivery ended
+	stalled        bool      // the current batch must be sent before another event is read
+	urgent         bool      // the server is waiting for a confirmation
+	catchingUp     bool      // the server is sending a backlog
+	firstRecordAt  time.Time // when the current batch got its first record
+	lastEventAt    time.Time // start of the last round that read an event
+	deliveredAt    time.Time // when the last delivery ended
+	movedAt        time.Time // start of the last round that advanced the position
+	idleSavedSince time.Time // see idleDue
 }
 
 // delivery is a batch with the checkpoint that follows it.
@@ -67,6 +72,7 @@ func (b *batches) batchBytes() int64 {
 // advance makes everything in the current batch deliverable, at l.pos.
 func (l *loop) advance(endsTxn bool) {
 	l.current.Advance(l.pos, endsTxn)
+	l.movedAt = l.now
 	l.stalled = l.stalled || l.current.Full() || l.marks.BatchFull()
 }
 
@@ -80,6 +86,10 @@ func (l *loop) maybeDeliver(drained bool) {
 	b := l.current
 	if !b.Moved() {
 		b.SetPosition(l.committed) // only the checkpoint is delivered
+	}
+	if !b.Ready() {
+		saved := min(l.now.Sub(l.idleSavedSince), idleBurst*l.idleInterval)
+		l.idleSavedSince = l.now.Add(-max(saved-l.idleInterval, 0))
 	}
 	b.MoveTail(l.spare)
 	l.current, l.spare, l.inFlight = l.spare, nil, b
@@ -121,13 +131,21 @@ func (l *loop) due(drained bool) bool {
 	}
 	now := time.Now()
 	if !l.current.Ready() { // only a position
-		return drained && l.awaited() || now.Sub(l.deliveredAt) >= l.idleInterval
+		return drained && l.awaited() || !now.Before(l.idleDue())
 	}
 	if drained {
 		return l.fillTime(now) <= 0
 	}
 	limit := max(l.behindDelay(), l.tables.Rows.FillTime(l.current.Bytes()), l.sizer.backlogFillTime())
 	return now.Sub(l.firstRecordAt) >= limit
+}
+
+// idleDue returns when a position without records is delivered. verify and find wait for it, so it is delivered early
+// once the WAL is at rest. That only spends intervals in which no such position was delivered.
+func (l *loop) idleDue() time.Time {
+	atRest, affordable := l.movedAt.Add(l.idleInterval/4), l.idleSavedSince.Add(l.idleInterval)
+	early := slices.MaxFunc([]time.Time{atRest, affordable}, time.Time.Compare)
+	return slices.MinFunc([]time.Time{early, l.deliveredAt.Add(l.idleInterval)}, time.Time.Compare)
 }
 
 // busyDelay returns max-delay, unless it would slow down the reads of tables, or the end of --until-caught-up.
@@ -204,7 +222,7 @@ func (l *loop) untilDue() time.Duration {
 	}
 	now := time.Now()
 	if !l.current.Ready() {
-		return max(l.idleInterval-now.Sub(l.deliveredAt), time.Millisecond)
+		return max(l.idleDue().Sub(now), time.Millisecond)
 	}
 	return max(l.fillTime(now), 10*time.Microsecond)
 }
