@@ -61,7 +61,7 @@ func (p *Planner) inspectRows(
 ) (found Backlog, err error) {
 	found.Settled = progress.State != checkpoint.TableWaiting
 	if !found.Settled && !p.Standby {
-		if found.Settled, err = b.AwaitWriters(ctx, p.Conn, deadline); err != nil {
+		if found.Settled, err = outbox.AwaitWriters(ctx, p.Conn, []uint32{b.OID}, deadline); err != nil {
 			return found, err
 		}
 	}

@@ -12,22 +12,23 @@ import (
 // writersPoll separates the queries of AwaitWriters.
 const writersPoll = 50 * time.Millisecond
 
-// AwaitWriters reports whether the transactions that have written to the table so far end before a deadline. Each keeps
-// its lock until its rows are visible, also if it is prepared. conn must lead to the primary.
-func (t *Table) AwaitWriters(ctx context.Context, conn *replication.Conn, deadline time.Time) (bool, error) {
+// AwaitWriters reports whether the transactions that have written to some tables so far end before a deadline. Each
+// keeps its lock until its rows are visible, also if it is prepared. conn must lead to the primary.
+func AwaitWriters(ctx context.Context, conn *replication.Conn, tables []uint32, deadline time.Time) (bool, error) {
 	var writers []string // nil: any
 	for {
 		err := conn.QueryRow(ctx, `
 SELECT pg_catalog.array_agg(DISTINCT virtualtransaction) FROM pg_catalog.pg_locks
  WHERE locktype = 'relation' AND granted AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
    AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())
-   AND relation IN (SELECT $1::oid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t)
-   AND ($2::text[] IS NULL OR virtualtransaction = ANY ($2) OR pid IS NULL)`, t.OID, writers).Scan(&writers)
+   AND relation IN (SELECT pg_catalog.unnest($1::oid[]) UNION SELECT relid::oid
+                      FROM pg_catalog.unnest($1::oid[]) o (id), LATERAL `+replication.PartitionTreeSQL("o.id")+` t)
+   AND ($2::text[] IS NULL OR virtualtransaction = ANY ($2) OR pid IS NULL)`, tables, writers).Scan(&writers)
 		switch {
 		case replication.HasCode(err, replication.CodeInsufficientPrivilege): // a service may hide pg_locks
 			return false, nil
 		case err != nil:
-			return false, fmt.Errorf("list the transactions that write to %s: %w", t, err)
+			return false, fmt.Errorf("list the transactions that write to an outbox: %w", err)
 		case len(writers) == 0:
 			return true, nil
 		case time.Now().After(deadline):

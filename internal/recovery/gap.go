@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/recovery/unsent"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
@@ -159,7 +160,37 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 			return err
 		}
 	}
+	if err := s.readOutboxes(ctx, o, noFinder, mustJudge); err != nil {
+		return err
+	}
+	if err := g.searches.Judge(ctx); err != nil {
+		return err
+	}
+	if noFinder == nil {
+		defer pertable.Together(o.Finder.Conn, g.searches.OIDs())()
+	}
+	for _, found := range g.outboxes {
+		if err := s.inspectOutbox(ctx, found); err != nil {
+			return err
+		}
+	}
+	if d.LostCommits {
+		return s.listUndone(ctx, noFinder)
+	}
+	return nil
+}
+
+// readOutboxes fills gap.searches and gap.outboxes. noFinder is why o has no Finder.
+func (s *session) readOutboxes(ctx context.Context, o unsent.Options, noFinder error, mustJudge func(table string) bool) error {
+	g, names := s.gap, s.outboxes()
 	g.searches = unsent.NewGroup(o, len(names))
+	if noFinder == nil {
+		end, err := o.Finder.Together(ctx, names)
+		if err != nil {
+			return err
+		}
+		defer end()
+	}
 	for _, name := range names {
 		found, err := &outboxGap{name: name}, noFinder
 		if err == nil {
@@ -179,17 +210,6 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 		} else if err != nil {
 			return err
 		}
-	}
-	if err := g.searches.Judge(ctx); err != nil {
-		return err
-	}
-	for _, found := range g.outboxes {
-		if err := s.inspectOutbox(ctx, found); err != nil {
-			return err
-		}
-	}
-	if d.LostCommits {
-		return s.listUndone(ctx, noFinder)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -63,7 +64,7 @@ func (f *FilledTimes) Read(
 	}
 	var defaults []time.Time
 	var mayHaveBegunEmpty bool
-	err := conn.QueryRow(ctx, fmt.Sprintf(timeColumnSQL, precedesGap), t.OID, t.Created).
+	err := pertable.Query(ctx, conn, fmt.Sprintf(timeColumnSQL, precedesGap), t.OID, t.Created).
 		Scan(&defaults, &f.wasNotNull, &f.mayHaveLostDefault, &mayHaveBegunEmpty)
 	if err != nil {
 		return fmt.Errorf("look up the time column of %s: %w", t, err)

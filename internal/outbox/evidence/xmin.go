@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -36,8 +37,8 @@ type Xmins struct {
 
 // treeSQL lists a table and its partitions as c.
 func treeSQL(oid string) string {
-	return `pg_catalog.pg_class c WHERE c.oid IN (SELECT ` + oid + ` UNION SELECT relid::oid FROM ` +
-		replication.PartitionTreeSQL(oid) + ` t)`
+	return `pg_catalog.pg_class c WHERE c.oid = ANY (ARRAY(SELECT ` + oid + ` UNION SELECT relid::oid FROM ` +
+		replication.PartitionTreeSQL(oid) + ` t))`
 }
 
 // Judge returns what it shows about a row of t that its xmin is among x.
@@ -47,7 +48,7 @@ func (x Xmins) Judge(ctx context.Context, conn *replication.Conn, t *outbox.Tabl
 		return NoEvidence, nil
 	}
 	var untouched, counted bool
-	err := conn.QueryRow(ctx, `
+	err := pertable.Query(ctx, conn, `
 SELECT pg_catalog.current_setting('track_counts')::bool AND pg_catalog.bool_and(
          c.relkind IN ('r', 'p') AND pg_catalog.pg_stat_get_tuples_updated(c.oid) = 0
          AND (c.relfilenode IN (0, c.oid) OR NOT `+outbox.SinceSQL("c.xmin", x.Horizon)+`)
@@ -68,14 +69,16 @@ SELECT pg_catalog.current_setting('track_counts')::bool AND pg_catalog.bool_and(
 
 // Updated returns those of some tables for which the statistics count an update.
 func Updated(ctx context.Context, conn *replication.Conn, tables []uint32) (updated []uint32, _ error) {
-	if len(tables) == 0 {
-		return nil, nil
-	}
-	err := conn.QueryRow(ctx, `
-SELECT ARRAY(SELECT o.id FROM pg_catalog.unnest($1::oid[]) o (id) WHERE EXISTS (
-  SELECT FROM `+treeSQL("o.id")+` AND pg_catalog.pg_stat_get_tuples_updated(c.oid) > 0))`, tables).Scan(&updated)
-	if err != nil {
-		return nil, fmt.Errorf("read the statistics of the outboxes: %w", err)
+	defer pertable.Together(conn, tables)()
+	query := `SELECT EXISTS (SELECT FROM ` + treeSQL("$1::oid") + ` AND pg_catalog.pg_stat_get_tuples_updated(c.oid) > 0)`
+	for _, table := range tables {
+		var isUpdated bool
+		if err := pertable.Query(ctx, conn, query, table).Scan(&isUpdated); err != nil {
+			return nil, fmt.Errorf("read the statistics of the outboxes: %w", err)
+		}
+		if isUpdated {
+			updated = append(updated, table)
+		}
 	}
 	return updated, nil
 }

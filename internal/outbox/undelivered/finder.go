@@ -42,6 +42,8 @@ type Finder struct {
 	// Checkpoint and Publications are zero with polling.
 	Checkpoint   checkpoint.Checkpoint
 	Publications []string
+
+	oids map[string]uint32 // by outbox, during Together
 }
 
 // Search implements the type of that name.

@@ -1,6 +1,7 @@
 package undelivered
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -16,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -89,16 +91,33 @@ var ErrBeingRead error = &checkpoint.Refusal{
 	Remedy: "repeat the command when walrelay status shows no read of it",
 }
 
+// Together is pertable.Together for some outboxes. It also looks up their names at once.
+func (f *Finder) Together(ctx context.Context, outboxes []string) (end func(), _ error) {
+	named, err := replication.Named(ctx, f.Conn, outboxes)
+	if err != nil {
+		return nil, err
+	}
+	for _, outbox := range outboxes {
+		named[outbox] = cmp.Or(named[outbox], f.Checkpoint.Members[outbox].OID)
+	}
+	outer, endReads := f.oids, pertable.Together(f.Conn, slices.Collect(maps.Values(named)))
+	f.oids = named
+	return func() {
+		endReads()
+		f.oids = outer
+	}, nil
+}
+
 // describe sets s.rel to the columns that the stream has. It follows a renamed table.
 func (f *Finder) describe(ctx context.Context, s *source, outbox string) error {
-	named, err := replication.Named(ctx, f.Conn, []string{outbox})
-	if err != nil {
-		return err
+	if f.oids[outbox] == 0 {
+		end, err := f.Together(ctx, []string{outbox})
+		if err != nil {
+			return err
+		}
+		defer end()
 	}
-	oid, exists := named[outbox]
-	if !exists {
-		oid = f.Checkpoint.Members[outbox].OID
-	}
+	oid := f.oids[outbox]
 	described, err := replication.Describe(ctx, f.Conn, []uint32{oid})
 	if err != nil {
 		return err
@@ -106,7 +125,7 @@ func (f *Finder) describe(ctx context.Context, s *source, outbox string) error {
 	if s.rel = described[oid]; s.rel == nil || f.Router.OutboxEntry(s.rel) == nil {
 		return errNoEntry
 	}
-	err = f.Conn.QueryRow(ctx, "SELECT relkind = 'p' FROM pg_catalog.pg_class WHERE oid = $1", oid).Scan(&s.partitioned)
+	err = pertable.Query(ctx, f.Conn, "SELECT relkind = 'p' FROM pg_catalog.pg_class WHERE oid = $1", oid).Scan(&s.partitioned)
 	if err != nil {
 		return fmt.Errorf("look up outbox %s: %w", outbox, err)
 	}

@@ -7,9 +7,13 @@ import (
 	"math"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/outbox"
 	absence "github.com/walrelay/walrelay/internal/outbox/absent"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // spillMemory is how much stays in memory of the records, and of the rows at each of their three stages.
@@ -20,6 +24,8 @@ const spillMemory = 16 << 20
 type Group struct {
 	o          Options
 	logs       *logs
+	asked      []uint32         // see checkAccess
+	refused    map[uint32]error // of asked
 	searches   []*Search
 	hasOnlyOne bool // all events of the connector come from one outbox
 	read       []*fold.Spill
@@ -45,14 +51,17 @@ func (g *Group) Close() error {
 	return err
 }
 
-// Add reads an outbox and its topics. It returns nil if the table is gone, or has no entry any more. An error leaves the
-// other outboxes unaffected. The Search has its results after Judge.
+// Add reads an outbox and its topics, best during Finder.Together for all of them. It returns nil if the table is gone,
+// or has no entry any more. An error leaves the other outboxes unaffected. The Search has its results after Judge.
 func (g *Group) Add(ctx context.Context, name string) (_ *Search, err error) {
 	o, i := g.o, len(g.searches)
 	s := &Search{Name: name, o: o, logs: g.logs, isAlone: g.hasOnlyOne, read: g.read[i], joined: g.joined[i], open: g.open[i]}
 	s.lowest, s.highest, s.landmarks.oldest = math.MaxInt64, none, map[int]landmark{}
 	s.records = records{index: map[string]int{}, numbers: map[int]bool{}, highestID: none, reusedID: math.MaxInt64}
 	if s.rows, err = o.Finder.OpenRows(ctx, name); s.rows == nil || err != nil {
+		return nil, err
+	}
+	if err := g.checkAccess(ctx, s.rows.Relation.OID); err != nil {
 		return nil, err
 	}
 	if err := s.describe(ctx); err != nil {
@@ -72,6 +81,26 @@ func (g *Group) Add(ctx context.Context, name string) (_ *Search, err error) {
 	return s, nil
 }
 
+// checkAccess refuses a table that may not be read. It asks about all tables that are read together.
+func (g *Group) checkAccess(ctx context.Context, table uint32) (err error) {
+	conn := g.o.Finder.Conn
+	if !slices.Contains(g.asked, table) {
+		g.asked = append(pertable.Tables(conn), table)
+		if g.refused, err = snapshot.Access(ctx, conn, g.asked); err != nil {
+			return err
+		}
+	}
+	return g.refused[table]
+}
+
+// OIDs returns those of the outboxes.
+func (g *Group) OIDs() (oids []uint32) {
+	for _, s := range g.searches {
+		oids = append(oids, s.Table.OID)
+	}
+	return oids
+}
+
 // Judge decides about the rows of all outboxes. Call it once, after the last Add.
 func (g *Group) Judge(ctx context.Context) error {
 	if err := g.judgeScans(ctx); err != nil {
@@ -82,6 +111,13 @@ func (g *Group) Judge(ctx context.Context) error {
 
 // AddNewRows judges the rows that were committed since Add. Call it once the new slot exists.
 func (g *Group) AddNewRows(ctx context.Context) error {
+	if len(g.searches) == 0 {
+		return nil
+	}
+	// A commit that waits for a synchronous standby can precede the slot, and not be visible yet.
+	if _, err := outbox.AwaitWriters(ctx, g.o.Finder.Conn, g.OIDs(), time.Now().Add(clockMargin)); err != nil {
+		return err
+	}
 	for _, s := range g.searches {
 		if err := s.scanNewRows(ctx); err != nil {
 			return err
@@ -91,13 +127,36 @@ func (g *Group) AddNewRows(ctx context.Context) error {
 }
 
 func (g *Group) judgeScans(ctx context.Context) error {
+	if len(g.searches) == 0 { // there may be no Finder
+		return nil
+	}
 	var index recordIndex
 	for part := range fold.Fan {
 		if err := cmp.Or(g.join(&index, part), ctx.Err()); err != nil {
 			return err
 		}
 	}
+	// The catalog must be read after the rows, to show a rewrite in between. Its queries contain the horizon, so they can
+	// serve several outboxes only if that is the last poll's, or if there is none.
+	var together, alone []*Search
 	for _, s := range g.searches {
+		if s.history.exactHorizon || s.o.reusesXIDs() {
+			together = append(together, s)
+		} else {
+			alone = append(alone, s)
+		}
+	}
+	end := pertable.Together(g.o.Finder.Conn, g.OIDs())
+	err := judgeEach(ctx, together)
+	end()
+	if err != nil {
+		return err
+	}
+	return judgeEach(ctx, alone)
+}
+
+func judgeEach(ctx context.Context, searches []*Search) error {
+	for _, s := range searches {
 		if err := cmp.Or(s.read.Close(), s.judge(ctx)); err != nil {
 			return err
 		}

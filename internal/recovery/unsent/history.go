@@ -54,7 +54,7 @@ func (s *Search) readHistory(ctx context.Context) (err error) {
 	}
 	isTimeless := columnSQL(s.Table.Created) + " IS NULL"
 	s.tests = []string{cmp.Or(s.Table.Pending, "true"), isPending, s.owedSQL(member), s.oldSQL(), isTimeless} // as in rowFlags
-	return s.filled.Read(ctx, s.o.Finder.Conn, &s.Table, state, s.horizon)
+	return nil
 }
 
 // entriesSince returns history.entriesSince. The file may have changed since the last delivery, at lastSent.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -42,7 +43,7 @@ func (s *Search) Purged(ctx context.Context) (string, error) {
 // isUnused reports whether the outbox has never had a row. Only a vacuum or a rewrite can shorten its file. The
 // statistics show a vacuum of deleted rows, but a failover resets them.
 func (s *Search) isUnused(ctx context.Context) (unused bool, _ error) {
-	err := s.o.Finder.Conn.QueryRow(ctx, `
+	err := pertable.Query(ctx, s.o.Finder.Conn, `
 SELECT relfilenode = oid AND pg_catalog.pg_relation_size(oid) = 0
    AND (reltuples < 0 OR $2 AND pg_catalog.pg_stat_get_tuples_inserted(oid) = 0)
   FROM pg_catalog.pg_class WHERE oid = $1`, s.Table.OID, s.o.SameServer).Scan(&unused)
@@ -60,10 +61,10 @@ func (s *Search) RepeatedIDs(ctx context.Context) (string, error) {
 	}
 	var sequence string
 	var last *int64
-	err := conn.QueryRow(ctx, `
+	err := pertable.Query(ctx, conn, `
 SELECT coalesce(s, ''), CASE WHEN pg_catalog.has_sequence_privilege(s, 'SELECT, USAGE')
        THEN coalesce(pg_catalog.pg_sequence_last_value(s::regclass), 0) END
-  FROM pg_catalog.pg_get_serial_sequence($1, $2) s`, s.Table.SQL(), s.Table.EventID).Scan(&sequence, &last)
+  FROM pg_catalog.pg_get_serial_sequence($1::regclass::text, $2) s`, s.Table.OID, s.Table.EventID).Scan(&sequence, &last)
 	if err != nil {
 		return "", fmt.Errorf("look up the sequence of %s: %w", s.Name, err)
 	}

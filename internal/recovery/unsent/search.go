@@ -104,12 +104,8 @@ type Tally struct {
 	lowest, highest int64
 }
 
-func (s *Search) describe(ctx context.Context) error {
+func (s *Search) describe(ctx context.Context) (err error) {
 	f, rel := s.o.Finder, s.rows.Relation
-	refused, err := snapshot.Access(ctx, f.Conn, []uint32{rel.OID})
-	if err = cmp.Or(err, refused[rel.OID]); err != nil {
-		return err
-	}
 	if s.Table, err = outbox.ReadTable(ctx, f.Conn, f.Router, rel, s.o.After.Of(s.Name)); err != nil {
 		return err
 	}
@@ -136,10 +132,6 @@ func (s *Search) describe(ctx context.Context) error {
 
 // scanNewRows reads the rows that were committed since the last scan.
 func (s *Search) scanNewRows(ctx context.Context) error {
-	// A commit that waits for a synchronous standby can precede the slot, and not be visible yet.
-	if _, err := s.Table.AwaitWriters(ctx, s.o.Finder.Conn, time.Now().Add(clockMargin)); err != nil {
-		return err
-	}
 	if s.o.Unattended && s.history.youth == evidence.Likely {
 		s.history.youth = evidence.NoEvidence
 	}
@@ -165,6 +157,11 @@ func (s *Search) scan(ctx context.Context, condition string) error {
 
 // judge decides about the joined rows.
 func (s *Search) judge(ctx context.Context) error {
+	if !s.isJudged {
+		if err := s.filled.Read(ctx, s.o.Finder.Conn, &s.Table, s.o.State, s.horizon); err != nil {
+			return err
+		}
+	}
 	if err := s.learnTimes(s.joined); err != nil {
 		return err
 	}
