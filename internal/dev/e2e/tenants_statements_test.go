@@ -14,14 +14,17 @@ import (
 // loggedStatement matches a statement in the server's log, with its further lines.
 var loggedStatement = regexp.MustCompile(`LOG:  (?:statement|execute [^:]*): (.*(?:\n\t.*)*)`)
 
-// countStatements leaves out the statements that read a tenant's own rows.
-func countStatements(log string) (n int) {
+var anyNumber = regexp.MustCompile(`\d+`)
+
+// countStatements counts by text, without numbers. It leaves out the statements that read a tenant's own rows.
+func countStatements(log string) map[string]int {
+	counts := map[string]int{}
 	for _, match := range loggedStatement.FindAllStringSubmatch(log, -1) {
 		if !strings.Contains(match[1], `"outbox"`) {
-			n++
+			counts[anyNumber.ReplaceAllString(match[1], "0")]++
 		}
 	}
-	return n
+	return counts
 }
 
 func TestTheCatalogStatementsDoNotGrowWithTheTenants(t *testing.T) {
@@ -40,31 +43,37 @@ CREATE TABLE @.outbox (id serial PRIMARY KEY, aggregate_type @.label, payload te
 			if err := os.WriteFile(migration, []byte("ALTER TABLE plans ADD note text;"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			measure := func(from, to int) map[string]int {
+			count := func(line string) map[string]int {
+				before := len(s.PG.Server.Log())
+				s.command(0, line)
+				return countStatements(s.PG.Server.Log()[before:])
+			}
+			measure := func(from, to int) (restart, check map[string]int) {
+				var script string
 				for i := from; i <= to; i++ {
-					s.SQL(inSchema(fmt.Sprint("t_", i), tenant))
+					script += inSchema(fmt.Sprint("t_", i), tenant)
 				}
+				s.SQL(script)
 				s.SetUp(s.config)
 				s.command(0, "run --until-caught-up")
-				counts := map[string]int{}
-				for name, line := range map[string]string{
-					"restart": "run --until-caught-up",
-					"check":   "check --migration " + migration + " --migration-dsn " + s.PG.DSN(),
-				} {
-					before := len(s.PG.Server.Log())
-					s.command(0, line)
-					counts[name] = countStatements(s.PG.Server.Log()[before:])
-				}
-				return counts
+				return count("run --until-caught-up"),
+					count("check --migration " + migration + " --migration-dsn " + s.PG.DSN())
 			}
-			small, large := measure(1, few), measure(few+1, many)
-			if small["check"] == 0 || large["check"] != small["check"] {
-				t.Errorf("check has %d statements with %d tenants, and %d with %d", small["check"], few, large["check"], many)
+			smallRestart, smallCheck := measure(1, few)
+			largeRestart, largeCheck := measure(few+1, many)
+			if len(largeCheck) == 0 || len(largeRestart) == 0 {
+				t.Fatal("the server has logged no statement")
+			}
+			for statement, n := range largeCheck {
+				if n != smallCheck[statement] {
+					t.Errorf("check runs this %d times, and then %d times: %s", smallCheck[statement], n, statement)
+				}
 			}
 			// How often a running connector polls depends on the time, but one query for each tenant would show.
-			if large["restart"] >= small["restart"]+many-few {
-				t.Errorf("a restart has %d statements with %d tenants, and %d with %d", small["restart"], few,
-					large["restart"], many)
+			for statement, n := range largeRestart {
+				if n >= smallRestart[statement]+many-few {
+					t.Errorf("a restart runs this %d times, and then %d times: %s", smallRestart[statement], n, statement)
+				}
 			}
 		})
 	}
