@@ -133,7 +133,7 @@ func (a *answers) readMany(ctx context.Context, conn *pgx.Conn, sql string, tabl
 	switch conn.PgConn().TxStatus() {
 	case 'T':
 		begin, undo = "SAVEPOINT pertable", "ROLLBACK TO pertable; RELEASE pertable"
-	case 'E':
+	case 'E': // ROLLBACK would end the caller's failed transaction
 		return pgx.ErrTxCommitRollback
 	}
 	_, err := conn.Exec(ctx, begin+manySQL)
