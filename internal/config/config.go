@@ -460,8 +460,8 @@ func Load(path string, env func(string) (string, bool)) (Config, error) {
 	files := &secretFiles{last: map[string][]byte{}}
 	c, err := Parse(data, env, files.read)
 	if err == nil && len(files.last) > 0 {
+		c.Reread = files.rereader(c, func() (Config, error) { return Parse(data, env, files.read) })
 		c.Files = slices.Sorted(maps.Keys(files.last))
-		c.Reread = func() (Config, error) { return Parse(data, env, files.read) }
 	}
 	return c, err
 }

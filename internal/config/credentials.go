@@ -1,6 +1,8 @@
 package config
 
 import (
+	"bytes"
+	"maps"
 	"net/url"
 	"os"
 	"reflect"
@@ -21,17 +23,15 @@ const (
 // Command is a program and its arguments. Print masks the arguments, which may be secret.
 type Command []string
 
-// secretFiles reads the files of ${file:PATH} references and remembers their contents.
+// secretFiles reads the files of ${file:PATH} references and remembers their contents. After Load, only its
+// rereader uses it.
 type secretFiles struct {
-	mu   sync.Mutex
 	last map[string][]byte
 }
 
 // read returns the previous contents if the file is missing or empty, as it may be during a rotation. A pipe is
 // read only once.
 func (f *secretFiles) read(path string) ([]byte, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	last, known := f.last[path]
 	if info, err := os.Stat(path); known && (os.IsNotExist(err) || err == nil && !info.Mode().IsRegular()) {
 		return last, nil
@@ -41,6 +41,35 @@ func (f *secretFiles) read(path string) ([]byte, error) {
 		f.last[path] = data
 	}
 	return f.last[path], err
+}
+
+// rereader returns a Config.Reread that calls parse only if a file has other contents than for the last result, which
+// is c at first. Every new connection asks for the credentials, and a file with many tables is slow to parse.
+func (f *secretFiles) rereader(c Config, parse func() (Config, error)) func() (Config, error) {
+	var mu sync.Mutex
+	parsed := maps.Clone(f.last)
+	return func() (Config, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if f.stillHave(parsed) {
+			return c, nil
+		}
+		now, err := parse()
+		if err == nil {
+			c, parsed = now, maps.Clone(f.last)
+		}
+		return now, err
+	}
+}
+
+// stillHave reports whether the files can be read, and have these contents.
+func (f *secretFiles) stillHave(contents map[string][]byte) bool {
+	for path, before := range contents {
+		if now, err := f.read(path); err != nil || !bytes.Equal(now, before) {
+			return false
+		}
+	}
+	return true
 }
 
 // DSNs returns source.dsn, source.primary-dsn and snapshot.dsn. Those that are not set are zero.
