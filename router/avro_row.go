@@ -29,6 +29,7 @@ type avroColumn struct {
 	kind          avroKind
 	null, present byte          // the branches, if the field is optional
 	general       *schema.Codec // nil until a value needs it
+	filler        []byte        // the field's Filler as Avro; nil until a row needs it
 }
 
 type avroKind uint8
@@ -92,6 +93,8 @@ func (w *avroWriter) appendRow(
 		switch {
 		case v == nil:
 			return dst, false
+		case v.Kind == replication.ValueNull && onlyKey && !c.field.Optional:
+			dst, ok = w.appendFiller(dst, c)
 		case v.Kind == replication.ValueNull:
 			dst, ok = append(dst, c.null), c.field.Optional
 		case v.Kind == replication.ValueText && p.columns[c.index].isText:
@@ -123,6 +126,21 @@ func (w *avroWriter) appendValue(dst []byte, p *tablePlan, c *avroColumn, v *rep
 	if w.token = token; err != nil { // the general conversion reports it
 		return dst, false
 	}
+	return w.appendToken(dst, c, token)
+}
+
+// appendFiller writes a required column of an old row that has only its key, as for a delete.
+func (w *avroWriter) appendFiller(dst []byte, c *avroColumn) ([]byte, bool) {
+	if c.filler == nil && c.field.Filler() != nil {
+		if filler, ok := w.appendToken(nil, c, c.field.Filler()); ok {
+			c.filler = filler
+		}
+	}
+	return append(dst, c.filler...), c.filler != nil
+}
+
+// appendToken converts one JSON value.
+func (w *avroWriter) appendToken(dst []byte, c *avroColumn, token []byte) ([]byte, bool) {
 	if out, ok := w.appendUsual(c.begin(dst), c.kind, token); ok {
 		return out, true
 	}

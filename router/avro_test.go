@@ -226,6 +226,22 @@ func TestAvroHasTheBytesOfTheConversionFromJSON(t *testing.T) {
 	}
 }
 
+func TestADeleteFromATableWithRequiredColumnsTakesTheDirectWay(t *testing.T) {
+	rel := relationOf(t, "t", "id int", "state text")
+	o, _ := registryOptions(schema.Avro, true)
+	o.Definitions = func(uint32) ([]checkpoint.KeyColumn, error) {
+		return []checkpoint.KeyColumn{{Name: "id", Type: pgtype.Int4OID}, {Name: "state", Type: pgtype.TextOID}}, nil
+	}
+	r, c := mustRouter(t, o, newFixedTopics()), insertOf(rel, "1", "paid")
+	c.Op, c.Old, c.OldIsKey, c.New = replication.OpDelete, c.New, true, nil
+	if err := r.Route(c, NewBatch(Limits{})); err != nil {
+		t.Fatal(err)
+	}
+	if direct := subjectsOf(t, r, c)[1].direct; direct == nil || direct.frame == nil {
+		t.Error("the delete was only converted from JSON")
+	}
+}
+
 func TestRowFormOfAvroIsWhatItsRecordsDecodeTo(t *testing.T) {
 	for seed := range uint64(1500) {
 		a := newAvroTable(t, seed)

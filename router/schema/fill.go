@@ -11,6 +11,9 @@ func (t *Type) AllowFill(zero []byte) {
 	}
 }
 
+// Filler returns the substitute that AllowFill has chosen, as JSON, or nil.
+func (t *Type) Filler() []byte { return t.filler }
+
 func (t *Type) zero() string {
 	switch {
 	case t.Optional:
