@@ -24,6 +24,9 @@ const (
 	requestTimeout = 10 * time.Second
 	// rejectionTTL is how long a rejected schema is not offered again, so that not every row makes a request.
 	rejectionTTL = 10 * time.Second
+	// reuseTime is how long a transport serves further calls. A start asks for the schemas of all tables in quick
+	// succession, and later calls must see rotated certificates.
+	reuseTime = 2 * time.Second
 
 	levelNone = "NONE"
 )
@@ -72,9 +75,17 @@ type Client struct {
 	first    atomic.Int32 // the index of the URL that answered last
 	decoders sync.Map     // result of idOf → *schema.Decoder, or an error that wraps schema.ErrUnreadable
 
+	spare atomic.Pointer[connections] // those of the last call, if it had its answers
+
 	patience    time.Duration // with a throttled request
 	unfinished  sync.Map      // subject → *progress
 	logThrottle connect.Sometimes
+}
+
+// connections is a transport, which closes its idle connections by itself.
+type connections struct {
+	*http.Transport
+	since time.Time
 }
 
 type answer struct {
@@ -190,7 +201,7 @@ func (c *Client) Ping(ctx context.Context) error {
 	return c.call(what, func(cl api) error { return cl.ping(ctx) })
 }
 
-// call makes requests on new connections, and repeats them at the next URL if a node fails.
+// call makes requests, and repeats them at the next URL if a node fails.
 // Every error that is not a verdict on a schema counts as an outage.
 func (c *Client) call(what string, requests func(api) error) error {
 	urls := strings.Split(c.o.URL, ",")
@@ -248,8 +259,7 @@ func isNodeFault(err error) bool {
 
 // callURL waits for a node that throttles only if it is the last to be tried.
 func (c *Client) callURL(url string, last bool, requests func(api) error) error {
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment}
-	defer transport.CloseIdleConnections()
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: reuseTime}
 	open := openConfluent
 	if c.o.Glue != nil {
 		open = openGlue
@@ -261,15 +271,22 @@ func (c *Client) callURL(url string, last bool, requests func(api) error) error 
 			return err
 		}
 	}
-	client := &http.Client{Transport: transport, Timeout: requestTimeout}
+	conns := c.spare.Swap(nil)
+	if conns == nil || time.Since(conns.since) > reuseTime {
+		conns = &connections{transport, time.Now()}
+	}
+	client := &http.Client{Transport: conns, Timeout: requestTimeout}
 	if last {
-		client.Transport = patientTransport{transport, c}
+		client.Transport = patientTransport{conns.Transport, c}
 	}
 	cl, err := open(c.o, url, client, login)
 	if err != nil {
 		return err
 	}
-	return requests(cl)
+	if err = requests(cl); isAnswer(err) {
+		c.spare.Store(conns)
+	}
+	return err
 }
 
 func rejected(subject, why string) error {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/twmb/franz-go/pkg/sr/srfake"
@@ -95,6 +96,42 @@ func TestCheckDoesNotTrustAVerdictUnderALaxerLevel(t *testing.T) {
 		if !errors.Is(err, want) {
 			t.Errorf("%s: %v", level, err)
 		}
+	}
+}
+
+func TestCallsShareAConnectionUntilOneFailsOrItIsOld(t *testing.T) {
+	r := fake(t)
+	var peer atomic.Value
+	var failing atomic.Bool
+	r.Intercept(func(w http.ResponseWriter, req *http.Request) bool {
+		peer.Store(req.RemoteAddr)
+		if failing.Load() {
+			http.Error(w, "{}", http.StatusUnauthorized)
+		}
+		return failing.Load()
+	})
+	c := New(Options{URL: r.URL()})
+	pingAfter := func(age time.Duration) any {
+		if spare := c.spare.Load(); spare != nil {
+			spare.since = time.Now().Add(-age)
+		}
+		if err := c.Ping(t.Context()); (err != nil) != failing.Load() {
+			t.Fatalf("ping: %v", err)
+		}
+		return peer.Load()
+	}
+	const fresh = -time.Hour // however slow the test is
+	first := pingAfter(fresh)
+	kept := c.spare.Load()
+	if pingAfter(fresh); kept == nil || c.spare.Load() != kept {
+		t.Error("the second call has another transport")
+	}
+	second := pingAfter(2 * reuseTime)
+	failing.Store(true)
+	pingAfter(fresh)
+	failing.Store(false)
+	if third := pingAfter(fresh); second == first || third == second {
+		t.Errorf("the calls came from %v, %v and %v; want three connections", first, second, third)
 	}
 }
 
