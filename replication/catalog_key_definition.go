@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
 // KeyDefinition is what the catalog has about a table's key. Keys are in the order of their index.
@@ -48,17 +49,21 @@ func ImpliedKeys(ctx context.Context, conn *Conn, tables []uint32) (keys map[uin
 // KeyDefinitions returns the definitions of the tables that exist.
 func KeyDefinitions(ctx context.Context, conn *Conn, tables []uint32) (keys map[uint32]KeyDefinition, err error) {
 	// pg_get_expr would lock a table if it got its OID. Sequence names would only enlarge the checkpoint.
-	err = conn.QueryRow(ctx, `
-SELECT json_object_agg(c.oid, json_build_object('implied', (`+impliedKeySQL+`),
-  'key', (SELECT `+keyNamesSQL+` FROM pg_catalog.pg_index i
-           WHERE i.indrelid = c.oid AND `+catalogsql.KeyIndex("c")+` LIMIT 1),
-  'columns', (SELECT json_agg(json_build_object('name', a.attname, 'nullable', NOT `+catalogsql.HasNoNull("a")+`,
+	// The last subquery hides the length of the array from the planner, which then keeps its plan.
+	query := `
+SELECT json_object_agg(c.oid, json_build_object('implied', (` + impliedKeySQL + `),
+  'key', (SELECT ` + keyNamesSQL + ` FROM pg_catalog.pg_index i
+           WHERE i.indrelid = c.oid AND ` + catalogsql.KeyIndex("c") + ` LIMIT 1),
+  'columns', (SELECT json_agg(json_build_object('name', a.attname, 'nullable', NOT ` + catalogsql.HasNoNull("a") + `,
                        'type', a.atttypid::int8,
                        'default', regexp_replace(pg_catalog.pg_get_expr(d.adbin, 0), '^nextval[(].*', 'nextval()')))
                 FROM pg_catalog.pg_attribute a
                 LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum AND a.attgenerated = ''
                WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)))
-  FROM pg_catalog.pg_class c WHERE c.oid = ANY ($1)`, tables).Scan(&keys)
+  FROM pg_catalog.pg_class c WHERE c.oid = ANY ((SELECT $1::oid[])::oid[])`
+	if err = pgsession.Prepare(ctx, conn, query); err == nil { // it may run for each RELATION message
+		err = conn.QueryRow(ctx, query, tables).Scan(&keys)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read key definitions: %w", err)
 	}

@@ -14,17 +14,23 @@ import (
 // The stream sends a transaction once its commit record is flushed. Queries see it a moment later, or much later if
 // it waits for a synchronous standby. Until then the catalog shows the table as it was before. The transaction keeps
 // its ACCESS EXCLUSIVE lock for that time (PostgreSQL manual, "Synchronous Replication").
-func DDLPending(ctx context.Context, conn *Conn, table uint32, xid checkpoint.XID) (pending bool, err error) {
+//
+// Every transaction before horizon has ended, so it is never pending again.
+func DDLPending(
+	ctx context.Context, conn *Conn, table uint32, xid checkpoint.XID,
+) (pending bool, horizon checkpoint.XID, err error) {
 	const query = `
-SELECT CASE WHEN pg_catalog.pg_visible_in_snapshot($2::text::xid8, pg_catalog.pg_current_snapshot()) THEN false
+SELECT CASE WHEN pg_catalog.pg_visible_in_snapshot($2::text::xid8, s) THEN false
        ELSE EXISTS (SELECT FROM pg_catalog.pg_locks WHERE granted GROUP BY virtualtransaction
                     HAVING bool_or(transactionid = $2::text::xid8::xid)
-                       AND bool_or(relation = $1 AND mode = 'AccessExclusiveLock')) END`
+                       AND bool_or(relation = $1 AND mode = 'AccessExclusiveLock')) END,
+       pg_catalog.pg_snapshot_xmin(s)::text::int8
+  FROM pg_catalog.pg_current_snapshot() s`
 	if err = pgsession.Prepare(ctx, conn, query); err == nil { // it may run for each RELATION message
-		err = conn.QueryRow(ctx, query, table, strconv.FormatUint(uint64(xid), 10)).Scan(&pending)
+		err = conn.QueryRow(ctx, query, table, strconv.FormatUint(uint64(xid), 10)).Scan(&pending, &horizon)
 	}
 	if err != nil {
-		return false, fmt.Errorf("check whether transaction %d is visible: %w", xid, err)
+		return false, 0, fmt.Errorf("check whether transaction %d is visible: %w", xid, err)
 	}
-	return pending, nil
+	return pending, horizon, nil
 }

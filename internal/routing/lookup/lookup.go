@@ -32,6 +32,7 @@ type Lookup struct {
 	// The transaction that WaitForDDL last waited for, and when that wait began.
 	pendingXID   checkpoint.XID
 	pendingSince time.Time
+	horizon      checkpoint.XID // queries see every transaction before this one
 }
 
 // New returns a Lookup on conn. The caller still owns conn.

@@ -18,12 +18,19 @@ const (
 // WaitForDDL waits until the catalog shows what transaction xid, which the stream is sending, did to a table.
 // It returns false if the transaction is still not visible after DDLTimeout.
 func (l *Lookup) WaitForDDL(table uint32, xid checkpoint.XID) (visible bool, err error) {
+	if xid < l.horizon { // as throughout a backlog
+		return true, nil
+	}
 	ctx, cancel := context.WithTimeout(l.base, Timeout)
 	defer cancel()
 	for {
-		pending, err := replication.DDLPending(ctx, l.conn, table, xid)
-		if err != nil || !pending {
-			return err == nil, err
+		pending, horizon, err := replication.DDLPending(ctx, l.conn, table, xid)
+		if err != nil {
+			return false, err
+		}
+		l.horizon = horizon
+		if !pending {
+			return true, nil
 		}
 		if l.pendingXID != xid {
 			l.pendingXID, l.pendingSince = xid, time.Now()
