@@ -153,12 +153,10 @@ func (c *tablePass) hasNeighbors(cp checkpoint.Checkpoint) (bool, error) {
 // sharesTopic reports whether the topic has records of another table of this connector. With envelopes, that includes
 // tables that are no longer captured.
 func (c *tablePass) sharesTopic(cp checkpoint.Checkpoint, topic string) bool {
-	topicOf := c.o.Router.TableTopic
-	for _, t := range c.Tables {
-		if t.OID != c.table.OID && !t.Outbox && topicOf(t.Schema, t.Name) == topic {
-			return true
-		}
+	if slices.ContainsFunc(c.tablesOf(topic), func(oid uint32) bool { return oid != c.table.OID }) {
+		return true
 	}
+	topicOf := c.o.Router.TableTopic
 	exclusive := topicOf("a", c.table.Name) != topicOf("b", c.table.Name) &&
 		topicOf(c.table.Schema, "a") != topicOf(c.table.Schema, "b")
 	if exclusive || c.format().Bare {
@@ -171,6 +169,20 @@ func (c *tablePass) sharesTopic(cp checkpoint.Checkpoint, topic string) bool {
 		}
 	}
 	return false
+}
+
+// tablesOf returns the captured tables of a topic, without outboxes.
+func (v *run) tablesOf(topic string) []uint32 {
+	if v.since.tables == nil {
+		v.since.tables = map[string][]uint32{}
+		for _, t := range v.Tables {
+			if !t.Outbox {
+				name := v.o.Router.TableTopic(t.Schema, t.Name)
+				v.since.tables[name] = append(v.since.tables[name], t.OID)
+			}
+		}
+	}
+	return v.since.tables[topic]
 }
 
 // mayBeOurs reports whether to fold the current record, which has no header that names its source. If it may also be

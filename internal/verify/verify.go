@@ -91,11 +91,12 @@ type run struct {
 	meter  *audit.Meter
 }
 
-// sinceKnown is what was read for one outbox since the checkpoint, and serves the others. Each is nil until then.
+// sinceKnown is what was found for one table since the checkpoint, and serves the others. Each is nil until then.
 type sinceKnown struct {
 	state   *gapstate.State
 	letters *undelivered.Letters
 	topics  map[renamedTopic]retained
+	tables  map[string][]uint32 // by topic
 }
 
 // Run compares the tables and returns a report. A table that cannot be compared is marked as refused, and the
