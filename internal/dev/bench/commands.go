@@ -29,9 +29,13 @@ type dimension struct {
 	field func(*shop) *int
 }
 
+// listedTables grows like tables, but the file names each table and column.
+const listedTables = "listed"
+
 func dimensions() []dimension {
 	return []dimension{
 		{"tables", 100, 1, func(s *shop) *int { return &s.tables }},
+		{listedTables, 100, 1, func(s *shop) *int { return &s.tables }},
 		{"tenants", 50, 1, func(s *shop) *int { return &s.tenants }},
 		{"columns", 100, 3, func(s *shop) *int { return &s.columns }},
 		{"records", 50_000, 1, func(s *shop) *int { return &s.records }},
@@ -41,7 +45,7 @@ func dimensions() []dimension {
 func (o *options) addDimensions(list string) error {
 	for name := range strings.SplitSeq(list, ",") {
 		if !slices.ContainsFunc(dimensions(), func(d dimension) bool { return d.name == name }) {
-			return errors.New("want tables, tenants, columns or records")
+			return errors.New("want tables, listed, tenants, columns or records")
 		}
 		o.vary = append(o.vary, name)
 	}
@@ -78,6 +82,7 @@ func (b *bench) commands(ctx context.Context) error {
 func (b *bench) tourShop(ctx context.Context, d dimension, size int) (*tour, error) {
 	t := &tour{bench: b, name: fmt.Sprint(size, " ", d.name), shop: shop{tables: 10, tenants: 1, columns: 10, records: 1}}
 	*d.field(&t.shop) = size
+	t.listsTables = d.name == listedTables
 	t.in = installation{relay: b.relay(), prefix: b.newName()}
 	t.in.config = filepath.Join(b.dir, t.in.prefix+".yaml")
 	b.logf("setting up %s", t.name)

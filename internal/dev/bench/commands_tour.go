@@ -32,6 +32,8 @@ type tour struct {
 	admin     string // the connector's address
 	connector int    // its process, while it runs
 	steps     []step
+
+	listsTables bool
 }
 
 // exec measures walrelay with these arguments, and returns its standard output.
@@ -67,7 +69,8 @@ func (t *tour) setUp(ctx context.Context) (err error) {
 	if t.admin, err = freeAddress(); err != nil {
 		return err
 	}
-	if _, err := t.exec(ctx, "init", exitProblems, t.initArgs(t.in)...); err != nil {
+	args := append(t.initArgs(t.in), fmt.Sprint("--exact=", t.listsTables))
+	if _, err := t.exec(ctx, "init", exitProblems, args...); err != nil {
 		return err
 	}
 	// The first audit would be charged to whichever command runs beside it.
@@ -92,7 +95,7 @@ func (t *tour) setUp(ctx context.Context) (err error) {
 
 func (t *tour) whileStopped(ctx context.Context) error {
 	migration := filepath.Join(t.dir, "migration.sql")
-	if err := os.WriteFile(migration, []byte("ALTER TABLE t1 ADD added text;\n"), 0o600); err != nil {
+	if err := os.WriteFile(migration, []byte("ALTER TABLE t1 ALTER note SET DEFAULT '';\n"), 0o600); err != nil {
 		return err
 	}
 	// The migration has a role of its own, so that its statements are counted.

@@ -84,7 +84,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	only := flags.String("only", published, "workloads to run, out of "+strings.Join(names, ", "))
 	flags.IntVar(&o.rows, "rows", 1_000_000, "rows of a backlog; the other sizes are multiples of it")
 	flags.Func("sizes", "`rows,rows` of the table in the workloads repairs, recover and outbox-replay", o.addSizes)
-	flags.Func("vary", "`dimensions` of the workload commands (default tables,tenants,columns,records)", o.addDimensions)
+	flags.Func("vary", "`dimensions` of the workload commands (default all)", o.addDimensions)
 	flags.IntVar(&o.runs, "runs", 5, "runs of each subject; at most 3 in the minor workloads")
 	flags.IntVar(&o.sideRuns, "side-runs", 1, "runs of the subjects and cases that only add context; at most -runs")
 	flags.IntVar(&o.rate, "rate", 100, "transactions per second while latency is measured")
