@@ -20,6 +20,8 @@ type pass struct {
 	digests bool
 	only    *keySet // the remaining keys; nil: all
 	final   bool    // report uncertain keys instead of deferring them
+	// settled means that the table was published as in the checkpoint when the run began; see markSettled.
+	settled bool
 	// shape identifies the table's columns, which the key hashes depend on.
 	shape string
 	// eventTopics holds the topics of the outbox rows seen so far.

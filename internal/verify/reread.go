@@ -66,13 +66,43 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	if pending, err := partitions.Pending(ctx, catalog, c.table, cp); err != nil || pending {
 		return pending, err
 	}
-	cp.Members = map[string]checkpoint.Member{c.table.String(): old}
-	report, err := membership.NewView(cp, membership.NewRules(c.o.Router)).
-		Poll(ctx, c.Members, []snapshot.Table{c.table})
-	if err != nil || report.Settled() {
+	if c.settled {
+		return false, nil
+	}
+	if settled, err := c.areSettled(ctx, cp, []snapshot.Table{c.table}); err != nil || settled {
 		return false, err
 	}
 	// The connector never settles a table that has been dropped or replaced since the run listed it.
 	now, err := c.Members.Members(ctx, []uint32{c.table.OID})
 	return now.List[c.table.OID].Entries != nil, err
+}
+
+// areSettled reports whether a catalog poll of the connector would find nothing to do for some tables.
+func (v *run) areSettled(ctx context.Context, cp checkpoint.Checkpoint, tables []snapshot.Table) (bool, error) {
+	members := map[string]checkpoint.Member{}
+	for _, t := range tables {
+		if m, known := cp.Members[t.String()]; known {
+			members[t.String()] = m
+		}
+	}
+	cp.Members = members
+	report, err := membership.NewView(cp, membership.NewRules(v.o.Router)).Poll(ctx, v.Members, tables)
+	return err == nil && report.Settled(), err
+}
+
+// markSettled spares the first passes a poll of their own, if one poll of all tables finds nothing. Those passes defer
+// each key that differs, and a later pass polls again.
+func (v *run) markSettled(ctx context.Context, tables []snapshot.Table, jobs []*job) error {
+	if len(tables) < 2 || !v.forOperator() {
+		return nil
+	}
+	cp, err := v.checkpoint(ctx)
+	if err != nil {
+		return err
+	}
+	settled, err := v.areSettled(ctx, cp, tables)
+	for _, j := range jobs {
+		j.next.settled = settled
+	}
+	return err
 }

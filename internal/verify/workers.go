@@ -39,6 +39,9 @@ func (v *run) compareAll(
 		jobs[i] = newJob(t, len(tables) == 1)
 	}
 	groups, queue := v.groupByTopic(jobs)
+	if err := v.markSettled(ctx, tables, jobs); err != nil {
+		return nil, err
+	}
 	n, err := v.countWorkers(ctx, len(groups)+len(queue))
 	if err != nil {
 		return nil, err
