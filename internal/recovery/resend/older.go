@@ -157,12 +157,11 @@ func (s *scan) recentSQL(ctx context.Context, table *outbox.Table, created strin
 		return "", nil
 	}
 	var kept []time.Time
-	spec := s.o.WAL.Spec.Topics.ForEvents(s.walk.router.OutboxEntry(s.rows.Relation))
 	for topic := range s.found.Topics {
 		if s.o.IsIntact(topic) || s.o.State.WasGivenUp(topic) {
 			continue
 		}
-		since, err := s.walk.topics.KeptSince(ctx, topic, spec)
+		since, err := s.keptSince(ctx, topic)
 		if err != nil {
 			return "", err
 		}
@@ -251,8 +250,7 @@ func (s *scan) window(ctx context.Context, topic string) (w gapstate.Window, isL
 	if isLost, err = s.isLost(ctx, topic); err != nil || !isLost {
 		return w, false, err
 	}
-	spec := s.o.WAL.Spec.Topics.ForEvents(s.walk.router.OutboxEntry(s.rows.Relation))
-	if w.Kept, err = s.walk.topics.KeptSince(ctx, topic, spec); err != nil {
+	if w.Kept, err = s.keptSince(ctx, topic); err != nil {
 		return w, false, err
 	}
 	if s.Restoring[oid] == nil {
@@ -261,6 +259,20 @@ func (s *scan) window(ctx context.Context, topic string) (w gapstate.Window, isL
 	w.Sent = s.Since
 	s.Restoring[oid][topic] = w
 	return w, true, nil
+}
+
+// keptSince is kafka.Topics.KeptSince. Outboxes that would give a topic the same settings share the answer.
+func (s *scan) keptSince(ctx context.Context, topic string) (time.Time, error) {
+	spec := s.o.WAL.Spec.Topics.ForEvents(s.walk.router.OutboxEntry(s.rows.Relation))
+	key := fmt.Sprint(topic, " ", spec.Create, " ", spec.For(topic).Flags())
+	if since, known := s.kept[key]; known {
+		return since, nil
+	}
+	since, err := s.walk.topics.KeptSince(ctx, topic, spec)
+	if err == nil {
+		s.kept[key] = since
+	}
+	return since, err
 }
 
 // isLost reports whether a topic has never had a record, and is not the one that got the events.

@@ -91,8 +91,9 @@ type Comparison struct {
 	seed    maphash.Seed
 
 	older   *older
-	lost    map[string]bool // the results of isLost
-	resumed map[string]bool // the topics that a killed attempt has begun to restore
+	lost    map[string]bool      // the results of isLost
+	kept    map[string]time.Time // those of scan.keptSince
+	resumed map[string]bool      // the topics that a killed attempt has begun to restore
 }
 
 // Reason is why an event is not sent. Its text follows a number of events.
@@ -144,7 +145,7 @@ func Compare(ctx context.Context, o Options) (*Comparison, error) {
 		Progress: Progress{Position: o.Delivered}, Absent: map[string]int64{}, Withheld: map[Reason]int64{},
 		o: o, now: time.Now(), entries: fold.NewSpill(os.TempDir(), memory*fold.Fan, 0), numbers: map[string]int32{},
 		seed: maphash.MakeSeed(), older: newOlder(), lost: map[string]bool{}, resumed: map[string]bool{},
-		Restoring: map[uint32]map[string]gapstate.Window{}, Outboxes: map[uint32]*Outbox{},
+		Restoring: map[uint32]map[string]gapstate.Window{}, Outboxes: map[uint32]*Outbox{}, kept: map[string]time.Time{},
 	}
 	for oid, topics := range o.State.Restoring {
 		c.Restoring[oid] = topics
