@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
@@ -40,7 +41,9 @@ func (s *session) mapOutboxes(ctx context.Context) error {
 	if len(s.outboxes) == 0 {
 		return nil
 	}
-	described, err := replication.Describe(ctx, s.conn, slices.Collect(maps.Keys(s.outboxes)))
+	oids := slices.Collect(maps.Keys(s.outboxes))
+	defer pertable.Together(s.conn, oids)()
+	described, err := replication.Describe(ctx, s.conn, oids)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -54,6 +55,7 @@ func (s *Surveyor) textKeys(ctx context.Context, v *Result) (found []decision, e
 	if len(tables) == 0 {
 		return nil, nil
 	}
+	defer pertable.Together(v.in.Conn, oidsOf(tables))()
 	described, err := replication.Describe(ctx, v.in.Conn, oidsOf(tables))
 	if err != nil {
 		return nil, err

@@ -14,14 +14,14 @@ import (
 // loggedStatement matches a statement in the server's log, with its further lines.
 var loggedStatement = regexp.MustCompile(`LOG:  (?:statement|execute [^:]*): (.*(?:\n\t.*)*)`)
 
-var anyNumber = regexp.MustCompile(`\d+`)
+var anyNumbers = regexp.MustCompile(`\d[\d,]*`)
 
 // countStatements counts by text, without numbers. It leaves out the statements that read a tenant's own rows.
 func countStatements(log string) map[string]int {
 	counts := map[string]int{}
 	for _, match := range loggedStatement.FindAllStringSubmatch(log, -1) {
 		if !strings.Contains(match[1], `"outbox"`) {
-			counts[anyNumber.ReplaceAllString(match[1], "0")]++
+			counts[anyNumbers.ReplaceAllString(match[1], "0")]++
 		}
 	}
 	return counts
