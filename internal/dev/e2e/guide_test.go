@@ -143,7 +143,8 @@ const productionPage = "docs/guide/production.md"
 
 // install follows the guide until both files pass their check: the tutorials' tables, init, and the printed rights.
 func (r *guideReader) install(admin *kadm.Client) {
-	r.pg.Exec(strings.Replace(r.blocks("docs/guide/install.md", "#", "sql")[0], "walrelay", r.role, 1))
+	const connect, complete = "## Connect your own database", "## 1. Complete the file"
+	r.pg.Exec(strings.Replace(r.blocks(productionPage, connect, "sql")[0], "walrelay", r.role, 1))
 	for _, tutorial := range []string{"outbox.md", "tables.md"} {
 		r.sql(r.local(strings.Join(r.blocks("docs/guide/"+tutorial, "#", "sql")[:2], "")))
 	}
@@ -151,10 +152,10 @@ func (r *guideReader) install(admin *kadm.Client) {
 	// The certificate of the test database does not name 127.0.0.1.
 	database := strings.NewReplacer("//walrelay:", "//"+r.role+":", "verify-full", "verify-ca",
 		"@db/shop", "@"+r.pg.Server.Addr()+"/"+r.pg.Name)
-	for _, command := range commandsIn(r.blocks("docs/guide/install.md", "#", "sh")[1]) {
+	for _, command := range commandsIn(r.blocks(productionPage, connect, "sh")[0]) {
 		r.sh(3, database.Replace(r.local(command)), "is written")
 	}
-	keys, steps := r.blocks(productionPage, "#", "yaml"), r.blocks(productionPage, "#", "sh")
+	keys, steps := r.blocks(productionPage, complete, "yaml"), r.blocks(productionPage, complete, "sh")
 	r.sh(0, r.local(steps[0]))
 	r.setKeys("shop.yaml", keys[0])
 	r.setKeys("shop-events.yaml", keys[0]+keys[1])
