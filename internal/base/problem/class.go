@@ -18,7 +18,7 @@ const (
 	Note Class = "note"
 )
 
-// classes has the ids that the status can show, sorted. A test compares them with docs/reference/findings.md.
+// classes has the ids that the status can show, sorted.
 // A warning that only describes a choice is Harmless instead, and needs no class.
 var classes = map[Class][]ID{
 	Happened: {

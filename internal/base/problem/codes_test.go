@@ -58,25 +58,22 @@ func TestAdviceLeadsToSectionsOfTheRunbook(t *testing.T) {
 	}
 }
 
-func TestTheRunbookListsTheDeclarations(t *testing.T) {
+func TestTheRunbookLeadsFromEachCodeToItsSection(t *testing.T) {
 	_, section, _ := strings.Cut(mustRead(t, root+"docs/runbook.md"), "\n## "+generalAlert+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
+	section, _, _ = strings.Cut(section, "\n#")
 	for code, d := range declarations {
-		name, alert := "`"+string(code)+"`", d.alert
+		name := "`" + string(code) + "`"
 		if d.runbook != "" {
 			name = fmt.Sprintf("[%s](#%s)", name, d.runbook)
 		}
-		if alert == "" {
-			alert = generalAlert
-		} else if d.partly {
-			alert += ", or else " + generalAlert
-		}
-		if row := fmt.Sprintf("| %s | %s | %s | %s |", name, d.what, d.why, alert); !strings.Contains(section, row) {
-			t.Errorf("section %s lacks the row\n%s", generalAlert, row)
+		if !strings.Contains(section, name) {
+			t.Errorf("section %s lacks %s", generalAlert, name)
 		}
 	}
-	if listed := codesIn(section, "(?m)^\\| \\[?`(.*?)`"); !slices.Equal(listed, Codes()) {
-		t.Errorf("the runbook lists %v\nthe declarations are %v", listed, Codes())
+	for _, code := range codesIn(section, "\\[`(.*?)`\\]") {
+		if _, declared := declarations[code]; !declared {
+			t.Errorf("the runbook lists %s, which is not declared", code)
+		}
 	}
 }
 

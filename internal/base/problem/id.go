@@ -4,7 +4,7 @@ import "errors"
 
 // ID names one condition that walrelay check can find, such as "slot-missing". Scripts rely on it, so it never changes
 // its spelling or its meaning. Write it as a constant at the place that finds the condition. A test compares all such
-// constants with the list in docs/reference/findings.md.
+// constants with the lists in internal/dev/lint/testdata.
 type ID string
 
 // WithID returns err with an id and the same text. It returns nil if err is nil.

@@ -21,40 +21,39 @@ import (
 )
 
 const (
-	idsPage     = "docs/reference/findings.md"
 	releasedIDs = "internal/dev/lint/testdata/released-ids.txt"
+	newIDs      = "internal/dev/lint/testdata/new-ids.txt"
 	idPackage   = module + "/internal/base/problem"
 )
 
-var listedID = regexp.MustCompile("(?m)^\\| `([a-z0-9]+(?:-[a-z0-9]+)+)` \\|")
+var wellFormedID = regexp.MustCompile(`^[a-z0-9]+(?:-[a-z0-9]+)+$`)
 
-// The compiler requires an id for section.add. This test requires that the id is in the manual, and stays there.
+// The compiler requires an id for section.add. This test requires that the id is listed once, and stays in use.
 func TestEveryFindingHasAListedIDThatStays(t *testing.T) {
 	root := mustRoot(t)
-	read := func(file string) string {
+	used, listed := usedIDs(t, root), map[string]bool{}
+	for _, file := range []string{releasedIDs, newIDs} {
 		text, err := os.ReadFile(filepath.Join(root, file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return string(text)
-	}
-	used, listed := usedIDs(t, root), map[string]bool{}
-	for _, m := range listedID.FindAllStringSubmatch(read(idsPage), -1) {
-		if id := m[1]; listed[id] {
-			t.Errorf("%s lists %s twice", idsPage, id)
-		} else if used[id] == "" {
-			t.Errorf("%s lists %s, which no code uses", idsPage, id)
+		for id := range strings.FieldsSeq(string(text)) {
+			switch {
+			case listed[id]:
+				t.Errorf("%s lists %s a second time", file, id)
+			case !wellFormedID.MatchString(id):
+				t.Errorf("%s lists %s, but an id is several lowercase words with hyphens", file, id)
+			case used[id] == "" && file == releasedIDs:
+				t.Errorf("the id %s is released, so it must not be renamed or removed", id)
+			case used[id] == "":
+				t.Errorf("%s lists %s, which no code uses", file, id)
+			}
+			listed[id] = true
 		}
-		listed[m[1]] = true
 	}
 	for _, id := range slices.Sorted(maps.Keys(used)) {
 		if !listed[id] {
-			t.Errorf("%s: add the id %q to %s", used[id], id, idsPage)
-		}
-	}
-	for id := range strings.FieldsSeq(read(releasedIDs)) {
-		if !listed[id] {
-			t.Errorf("the id %s is released, so it must not be renamed or removed", id)
+			t.Errorf("%s: add the id %q to %s", used[id], id, newIDs)
 		}
 	}
 }
