@@ -13,24 +13,28 @@ import (
 
 // guide is the path from the README to production, in the order of reading.
 var guide = []string{
-	"README.md", "docs/guide/outbox.md", "docs/guide/tables.md", "docs/guide/how-it-works.md", "docs/guide/install.md",
-	"docs/guide/production.md", limitsPage,
+	"README.md", "docs/guide/outbox.md", "docs/guide/tables.md", "docs/guide/how-it-works.md", productionPage, limitsPage,
 }
 
 const (
-	indexPage           = "docs/README.md"
-	limitsPage          = "docs/reference/limits.md"
-	troubleshootingPage = "docs/troubleshooting.md"
-	specialCasesFolder  = "docs/special-cases"
+	indexPage      = "docs/README.md"
+	productionPage = "docs/guide/production.md"
+	limitsPage     = "docs/reference/limits.md"
 )
+
+// linkedFiles returns the files to which a page links, as paths from the repository's root.
+func linkedFiles(pages map[string][]string, from string) (files []string) {
+	for _, link := range markdownLink.FindAllStringSubmatch(strings.Join(pages[from], "\n"), -1) {
+		if file, _, _ := strings.Cut(link[1], "#"); file != "" && !strings.Contains(file, ":") {
+			files = append(files, path.Join(path.Dir(from), file))
+		}
+	}
+	return files
+}
 
 // linksTo reports whether a page has a link to a file.
 func linksTo(pages map[string][]string, from, to string) bool {
-	links := markdownLink.FindAllStringSubmatch(strings.Join(pages[from], "\n"), -1)
-	return slices.ContainsFunc(links, func(link []string) bool {
-		file, _, _ := strings.Cut(link[1], "#")
-		return path.Join(path.Dir(from), file) == to
-	})
+	return slices.Contains(linkedFiles(pages, from), to)
 }
 
 func TestTheGuideIsOnePath(t *testing.T) {
@@ -42,20 +46,56 @@ func TestTheGuideIsOnePath(t *testing.T) {
 	}
 }
 
-func TestEveryListOfLimitsBelongsToAClass(t *testing.T) {
+func TestThePageOfLimitsLeadsToTheLimitsOfEachSubject(t *testing.T) {
 	pages, lists := mustReadMarkdown(t, os.DirFS(mustRoot(t))), 0
 	for name, lines := range pages {
-		if path.Dir(name) == specialCasesFolder || slices.Contains(lines, "| case | effect | remedy |") {
+		if !strings.HasPrefix(name, "docs/") || name == limitsPage {
+			continue
+		}
+		headings := headingAnchors(lines)
+		if headings["limits"] {
 			if lists++; !linksTo(pages, limitsPage, name) {
-				t.Errorf("no class of %s links to the cases in %s", limitsPage, name)
+				t.Errorf("%s does not link to %s, which has limits", limitsPage, name)
 			}
 		}
-		if strings.HasPrefix(name, "docs/") && headingAnchors(lines)["edge-cases"] {
-			t.Errorf("%s has a list of edge cases; they belong in %s", name, specialCasesFolder)
+		if headings["edge-cases"] {
+			t.Errorf(`%s has a list of edge cases; they belong in a message, or under "Limits"`, name)
 		}
 	}
 	if lists == 0 {
-		t.Error("no list was found: does the folder still exist?")
+		t.Error(`no page has the heading "Limits": was it renamed?`)
+	}
+}
+
+// isForContributors reports whether a file is internal, or a design note. checkpoint/FORMAT.md is neither.
+func isForContributors(file string) bool {
+	folder, _, _ := strings.Cut(file, "/")
+	return folder == "internal" ||
+		slices.Contains([]string{"DESIGN.md", "LIMITS.md", "FUNCTIONS.md"}, path.Base(file))
+}
+
+func TestTheManualLinksToNothingInternalAndToNoDesignNote(t *testing.T) {
+	pages := mustReadMarkdown(t, os.DirFS(mustRoot(t)))
+	for name := range pages {
+		for _, file := range linkedFiles(pages, name) {
+			if strings.HasPrefix(name, "docs/") && isForContributors(file) {
+				t.Errorf("%s links to %s; say on the page what a user needs of it", name, file)
+			}
+		}
+	}
+}
+
+func TestLinksForContributorsAreFound(t *testing.T) {
+	pages := map[string][]string{"docs/how-to/a.md": {
+		"[x](../../internal/relay/loop.go) [x](../../internal) [x](../../DESIGN.md#invariants)",
+		"[x](../../snapshot/DESIGN.md) [x](../../checkpoint/FORMAT.md) [x](../reference/limits.md) [x](#limits)",
+		"[x](https://example.org/internal/DESIGN.md)",
+	}}
+	got := slices.DeleteFunc(linkedFiles(pages, "docs/how-to/a.md"), func(file string) bool {
+		return !isForContributors(file)
+	})
+	if want := []string{"internal/relay/loop.go", "internal", "DESIGN.md", "snapshot/DESIGN.md"}; !slices.Equal(got, want) {
+		t.Errorf("got  %q\nwant %q", got, want)
 	}
 }
 
@@ -68,8 +108,6 @@ func TestEveryPageIsListed(t *testing.T) {
 			continue
 		case name == indexPage:
 			index = "README.md"
-		case path.Dir(name) == specialCasesFolder:
-			index = troubleshootingPage
 		}
 		if !linksTo(pages, index, name) {
 			t.Errorf("%s does not link to %s", index, name)
@@ -163,15 +201,11 @@ func TestAddressesInTheSourceWork(t *testing.T) {
 
 func TestTheGuideReachesProductionInFewCommands(t *testing.T) {
 	const maxCommands = 15
-	var text string
-	for _, name := range []string{"docs/guide/install.md", "docs/guide/production.md"} {
-		data, err := fs.ReadFile(os.DirFS(mustRoot(t)), name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text += string(data)
+	data, err := fs.ReadFile(os.DirFS(mustRoot(t)), productionPage)
+	if err != nil {
+		t.Fatal(err)
 	}
-	text, _, _ = strings.Cut(text, "\n## Optional")
+	text, _, _ := strings.Cut(string(data), "\n## Optional")
 	commands := 0
 	for _, block := range regexp.MustCompile("(?s)```(?:sh|sql)\n(.*?)```").FindAllStringSubmatch(text, -1) {
 		commands += len(regexp.MustCompile(`[^\\]\n|&&|; | \| `).FindAllString(block[1], -1))
