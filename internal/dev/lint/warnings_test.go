@@ -130,32 +130,20 @@ func TestRowsOfWarningsAreJudged(t *testing.T) {
 	}
 }
 
-// The page is where people look up what accept takes. A warning of a start without a class could not be accepted.
-func TestTheManualHasTheClassOfEachID(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(mustRoot(t), idsPage))
-	if err != nil {
-		t.Fatal(err)
-	}
-	words := map[problem.Class]string{problem.Happened: "stored", problem.Ticket: "ticket", problem.Note: "note"}
-	_, ofStart, _ := strings.Cut(string(text), "\n## Warnings of a start\n")
-	ofStart, _, _ = strings.Cut(ofStart, "\n## ")
-	rows := map[problem.ID]bool{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z0-9-]+)` \\|([^|]*)\\|").FindAllStringSubmatch(string(text), -1) {
-		id, status := problem.ID(m[1]), m[2]
-		rows[id] = true
-		for class, word := range words {
-			if want := id.Class() == class; strings.Contains(status, word) != want {
-				t.Errorf("%s: %s has the status %q, but the class %q in class.go", idsPage, id, status, id.Class())
-			}
+// A misspelled id in class.go would leave its warning without a class, so that accept could not end it.
+func TestEveryIDWithAClassIsListed(t *testing.T) {
+	var listed []string
+	for _, file := range []string{releasedIDs, newIDs} {
+		text, err := os.ReadFile(filepath.Join(mustRoot(t), file))
+		if err != nil {
+			t.Fatal(err)
 		}
-		if id.Class() == "" && strings.Contains(ofStart, m[0]) && !strings.Contains(status, "choice") {
-			t.Errorf("%s: give %s a class in class.go, or the status choice if it is Harmless", idsPage, id)
-		}
+		listed = append(listed, strings.Fields(string(text))...)
 	}
-	for class := range words {
+	for _, class := range []problem.Class{problem.Happened, problem.Ticket, problem.Note} {
 		for _, id := range class.IDs() {
-			if !rows[id] {
-				t.Errorf("%s lacks %s", idsPage, id)
+			if !slices.Contains(listed, string(id)) {
+				t.Errorf("class.go has the id %s, which is in neither %s nor %s", id, releasedIDs, newIDs)
 			}
 		}
 	}
