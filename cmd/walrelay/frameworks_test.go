@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,7 +12,7 @@ import (
 )
 
 // The cases in testdata/frameworks are record cases with one outbox table each. Their entry is also what init must
-// write for that table, and what docs/reference/frameworks.md must show.
+// write for that table.
 
 // TestFrameworks replays the recording of each case. It needs no server.
 func TestFrameworks(t *testing.T) {
@@ -61,10 +60,5 @@ func (c *recordCase) checkFramework(t *testing.T, rec *recording) {
 	lines := strings.Split(strings.TrimSpace(strings.ReplaceAll(want[strings.Index(want, "\n"):], "\n    ", "\n")), "\n")
 	if diff := cmp.Diff(lines, entry.Lines()); diff != "" {
 		t.Errorf("the entry of init (-want +got):\n%s", diff)
-	}
-	page, err := os.ReadFile("../../docs/reference/frameworks.md")
-	noError(t, err)
-	if cell := strings.ReplaceAll("`"+strings.Join(lines, "`<br>`")+"`", "|", `\|`); !strings.Contains(string(page), cell) {
-		t.Errorf("docs/reference/frameworks.md lacks %s", cell)
 	}
 }

@@ -3,7 +3,7 @@ package scaffold
 import "github.com/walrelay/walrelay/internal/config"
 
 // layout holds what the names of a framework's columns do not show. Recognize applies it on top of what they do.
-// docs/reference/frameworks.md lists the results, and cmd/walrelay/testdata/frameworks has rows of each.
+// cmd/walrelay/testdata/frameworks has the resulting entry and rows of each.
 type layout struct {
 	name    string
 	columns string // that identify it, separated by spaces
