@@ -16,9 +16,9 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-// ddlSection returns a section of docs/reference/ddl.md, and the rows of its table.
+// ddlSection returns a section of testdata/operations.md, and the rows of its table.
 func ddlSection(t *testing.T, heading string) (section string, rows []string) {
-	page, err := os.ReadFile("../../../docs/reference/ddl.md")
+	page, err := os.ReadFile("testdata/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func (b *membersFixture) forecast(p *harness.Proc, migration string) forecasts {
 	return said
 }
 
-// results returns the forecasts in the words of ddl.md, by schema.
+// results returns the forecasts in the words of operations.md, by schema.
 func (f forecasts) results() map[string]string {
 	results := map[string]string{}
 	for schema, text := range f.texts {

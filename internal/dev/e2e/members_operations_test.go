@@ -15,7 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 )
 
-// operation is a row of the table in docs/reference/ddl.md. It has a schema of its own.
+// operation is a row of the table in testdata/operations.md. It has a schema of its own.
 type operation struct {
 	schema, name string
 	transactions []string
