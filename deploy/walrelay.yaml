@@ -524,7 +524,7 @@ format:
   tombstones: true
 
   # PostgreSQL does not send large values that an update left unchanged.
-  # omit:   the column is left out; it keeps the value that it had.
+  # omit:   the column is left out. With source.toast: lookup, the header toast-missing names it.
   # marker: the column holds toast-marker.
   toast: omit
   toast-marker: __walrelay_unchanged

@@ -51,11 +51,25 @@ func (t tableCopy) apply(r *kgo.Record, c change) {
 		maps.DeleteFunc(t, func(k rowKey, _ row) bool { return k.partition == r.Partition })
 	case c.Op == "d":
 		delete(t, key)
-	case t[key] == nil:
-		t[key] = maps.Clone(c.After)
 	default:
-		maps.Copy(t[key], c.After)
+		old := t[key]
+		t[key] = maps.Clone(c.After)
+		for _, column := range missingColumns(r) {
+			if value, ok := old[column]; ok {
+				t[key][column] = value
+			}
+		}
 	}
+}
+
+// missingColumns returns the columns that keep their old values.
+func missingColumns(r *kgo.Record) (columns []string) {
+	for _, h := range r.Headers {
+		if h.Key == "toast-missing" {
+			_ = json.Unmarshal(h.Value, &columns) // an invalid header shows as a row that differs
+		}
+	}
+	return columns
 }
 
 // replace is apply for a topic that is fully compacted: nothing is left of the key's earlier records.

@@ -129,7 +129,7 @@ func (s *shop) compareFollower(table string) difference {
 	s.consumer.mu.Lock()
 	defer s.consumer.mu.Unlock()
 	d := s.compare(table, s.consumer.tables[s.topic(table)])
-	// The follower keeps large values and former names that a new consumer gets only from a later record.
+	// The follower keeps large values that a new consumer gets only from a later record.
 	if d.rows == 0 && slices.Contains([]string{"documents", "reviews", "shipments"}, table) {
 		return s.compare(table, s.consumer.last[s.topic(table)])
 	}
