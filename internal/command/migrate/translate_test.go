@@ -16,7 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/spelled"
 )
 
-var update = flag.Bool("update", false, "rewrite the goldens and the table in docs/reference/debezium-options.md")
+var update = flag.Bool("update", false, "rewrite the goldens and the options in docs/reference/debezium-differences.md")
 
 const minimal = `connector.class=io.debezium.connector.postgresql.PostgresConnector
 topic.prefix=shop
@@ -141,16 +141,15 @@ func TestDefaultsMakeNoDifference(t *testing.T) {
 }
 
 func TestTheOptionTableIsCurrent(t *testing.T) {
-	const page = "../../../docs/reference/debezium-options.md"
-	const header = "| option | status | walrelay | remark |\n| --- | --- | --- | --- |\n"
+	const page = "../../../docs/reference/debezium-differences.md"
+	const mark = "options.txt. -->\n"
 	text, err := os.ReadFile(page)
 	must(t, err)
 	reference, err := os.ReadFile("../../../docs/reference/configuration.md")
 	must(t, err)
-	now, _, _ := strings.Cut(string(text), header)
-	now += header
-	var outcomes []string // options with the same outcome share a row
-	options := map[string][]string{}
+	intro, _, _ := strings.Cut(string(text), mark)
+	var translated, unsafe, harmless optionTable
+	var ignored []string
 	for _, option := range slices.Sorted(maps.Keys(defaults())) {
 		r, found := ruleFor(option)
 		if r.key != "" {
@@ -164,15 +163,43 @@ func TestTheOptionTableIsCurrent(t *testing.T) {
 		if strings.Contains(string(tr.YAML), ": no counterpart") != strings.HasPrefix(r.status, statusMissing) {
 			t.Errorf("%s is listed as %q, but gives %v", option, r.status, tr.Differences)
 		}
-		status := strings.Replace(r.status, statusUnsafe, "**missing**", 1)
-		outcome := fmt.Sprintf("%s | %s | %s", status, r.key, r.remark)
-		if options[outcome] == nil {
-			outcomes = append(outcomes, outcome)
+		switch option = "`" + option + "`"; {
+		case r.status == statusUnsafe:
+			unsafe.add(option, r.remark)
+		case r.status == statusMissing:
+			harmless.add(option, r.remark)
+		case r.key == "":
+			ignored = append(ignored, option)
+		default:
+			translated.add(option, strings.TrimSuffix(r.key+" ("+r.remark+")", " ()"))
 		}
-		options[outcome] = append(options[outcome], "`"+option+"`")
 	}
-	for _, outcome := range outcomes {
-		now += fmt.Sprintf("| %s | %s |\n", strings.Join(options[outcome], ", "), outcome)
-	}
+	now := intro + mark +
+		"\n`migrate` translates these options:\n" + translated.markdown("key") +
+		"\nThese have no counterpart. Unless they have their defaults, you must accept the difference:\n" +
+		unsafe.markdown("remark") +
+		"\nThese have no counterpart either, and only get a note:\n" + harmless.markdown("remark") +
+		"\n| walrelay does not need these options |\n| --- |\n| " + strings.Join(ignored, ", ") + " |\n"
 	golden(t, page, string(text), now)
+}
+
+// optionTable is a table of the manual. Options with the same outcome share a row.
+type optionTable []optionRow
+
+type optionRow struct{ options, outcome string }
+
+func (rows *optionTable) add(option, outcome string) {
+	if i := slices.IndexFunc(*rows, func(r optionRow) bool { return r.outcome == outcome }); i >= 0 {
+		(*rows)[i].options += ", " + option
+		return
+	}
+	*rows = append(*rows, optionRow{option, outcome})
+}
+
+func (rows *optionTable) markdown(outcome string) string {
+	text := "\n| option | " + outcome + " |\n| --- | --- |\n"
+	for _, r := range *rows {
+		text += "| " + r.options + " | " + r.outcome + " |\n"
+	}
+	return text
 }
