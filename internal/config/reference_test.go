@@ -1,19 +1,20 @@
 package config
 
 import (
-	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"maps"
 	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
-var writeReference = flag.Bool("write-reference", false, "rewrite the tables of docs/reference/configuration.md")
+var writeReference = flag.Bool("write-reference", false, "rewrite the keys in docs/reference/configuration.md")
 
 const referencePage = "../../docs/reference/configuration.md"
 
@@ -55,11 +56,14 @@ func TestTheDocumentedDefaultsAreTheLoadedOnes(t *testing.T) {
 		if !isValue || s.required || s.path == "outbox[].table" {
 			continue
 		}
-		row := cellsOf(keys, s.path)
-		if row == nil {
-			t.Fatalf("%s has no row", s.path)
+		_, item, found := strings.Cut(keys, "\n- `"+s.path+"`")
+		if !found {
+			t.Fatalf("%s has no item", s.path)
 		}
-		documented, loaded := row[1], defaultCell(t, now.Interface())
+		documented, loaded := "", defaultCell(t, now.Interface())
+		if m := documentedDefault.FindStringSubmatch(item); m != nil {
+			documented = m[1]
+		}
 		mayBeBlank := now.IsZero() || strings.Contains(loaded, c.Name) // the text explains a derived name
 		if documented == "" && mayBeBlank {
 			documented = loaded
@@ -70,15 +74,8 @@ func TestTheDocumentedDefaultsAreTheLoadedOnes(t *testing.T) {
 	}
 }
 
-// cellsOf returns the cells that follow a key in its row, or nil if no row begins with the key.
-func cellsOf(text, key string) []string {
-	_, rest, found := strings.Cut(text, "\n| `"+key+"` | ")
-	if !found {
-		return nil
-	}
-	row, _, _ := strings.Cut(rest, " |\n")
-	return strings.Split(row, " | ")
-}
+// documentedDefault matches the default that follows a key.
+var documentedDefault = regexp.MustCompile("^ \\((`[^`]*`)\\)")
 
 // mustField returns the field of a key; in a list, that of the first entry.
 func mustField(t *testing.T, c Config, key string) reflect.Value {
@@ -116,38 +113,58 @@ func reloadReference() string {
 	c.Source.DSN = NewDSN("postgres://db/shop") // its class depends on the database that it names
 	c.Source.PrimaryDSN = c.Source.DSN
 	keys := map[reloadClass][]string{}
-	var walk func(v reflect.Value, key string)
-	walk = func(v reflect.Value, key string) {
-		isLogin := newTable().at(key).reload == credential // such a mapping stands for all its keys
-		if !isGroup(v.Type()) || isLogin {
-			class := classOf(key, v, v)
-			keys[class] = append(keys[class], "`"+key+"`")
-			return
-		}
-		for _, f := range fieldsOf(v) {
-			walk(f.value, join(key, f.key))
+	for _, f := range fieldsOf(reflect.ValueOf(&c).Elem()) {
+		for class, names := range reloadClasses(f.value, f.key) {
+			keys[class] = append(keys[class], names...)
 		}
 	}
-	walk(reflect.ValueOf(&c).Elem(), "")
 	list := func(class reloadClass) string { return strings.Join(keys[class], ", ") }
-	return fmt.Sprintf(`
-## What SIGHUP applies
+	return "\n## What SIGHUP applies\n\n" +
+		"A mapping stands for all its keys. **A key that is not listed here needs a restart.**\n\n" +
+		wrap("A [reload](../how-to/monitor.md) always applies "+list(tuning)+".", "") + "\n" +
+		wrap("It applies these unless an address changes too: "+list(credential)+". The addresses are "+
+			list(address)+", and the host, port and database of a DSN.", "") + "\n" +
+		wrap("It applies these unless a key that needs a restart changes too: "+list(selection)+
+			". For that rule, "+list(local)+" do not count.", "")
+}
 
-A mapping stands for all its keys. A key that is not listed here needs a restart.
+// reloadClasses sorts the keys at and below key by their class. A mapping whose keys share a class stands for them.
+func reloadClasses(v reflect.Value, key string) map[reloadClass][]string {
+	itself := []string{"`" + key + "`"}
+	if isLogin := newTable().at(key).reload == credential; !isGroup(v.Type()) || isLogin {
+		return map[reloadClass][]string{classOf(key, v, v): itself}
+	}
+	keys := map[reloadClass][]string{}
+	for _, f := range fieldsOf(v) {
+		for class, names := range reloadClasses(f.value, join(key, f.key)) {
+			keys[class] = append(keys[class], names...)
+		}
+	}
+	if len(keys) == 1 {
+		for class := range keys {
+			keys[class] = itself
+		}
+	}
+	return keys
+}
 
-| a [reload](running.md#reloads) applies them | keys |
-| --- | --- |
-| always | %s |
-| unless an address changes too | %s |
-| unless a key that needs a restart changes too, other than %s | %s |
-
-The addresses are %s, and the host, port and database of a DSN.
-`, list(tuning), list(credential), list(local), list(selection), list(address))
+// wrap breaks a paragraph into lines of at most 120 characters. Each line after the first begins with indent.
+func wrap(text, indent string) string {
+	var lines string
+	words := strings.Fields(text)
+	line := words[0]
+	for _, word := range words[1:] {
+		if utf8.RuneCountInString(line+" "+word) > 120 {
+			lines, line = lines+line+"\n", indent+word
+		} else {
+			line += " " + word
+		}
+	}
+	return lines + line + "\n"
 }
 
 // schemaNode is the part of JSON Schema that the reference shows.
 type schemaNode struct {
-	Description, Pattern          string
 	Type                          any
 	Default, AdditionalProperties json.RawMessage
 	Enum                          []any
@@ -157,8 +174,7 @@ type schemaNode struct {
 }
 
 func (n schemaNode) reference(t *testing.T) string {
-	const head = "\n| key | values | default | meaning |\n| --- | --- | --- | --- |\n"
-	top, sections := "\n## Top level\n"+head, ""
+	top, sections := "\n## Top level\n\n", ""
 	n.walk("", func(s spec, key schemaNode) {
 		switch {
 		case strings.Contains(s.path, ".*."):
@@ -167,18 +183,17 @@ func (n schemaNode) reference(t *testing.T) string {
 				t.Errorf("the text of %s does not explain its key %s", parent, name)
 			}
 		case strings.Contains(s.path, "."):
-			sections += key.row(t, s)
+			sections += key.item(t, s)
 		case key.Properties != nil || key.Items != nil && key.Items.Properties != nil:
-			sections += "\n## `" + s.path + "`\n\n" + strings.ReplaceAll(s.doc, ". ", ".\n") + "\n" + head
+			sections += "\n## `" + s.path + "`\n\n" + wrap(s.doc, "") + "\n"
 		default:
-			top += key.row(t, s)
+			top += key.item(t, s)
 		}
 	})
 	return top + sections
 }
 
-// walk visits the keys below n in file order. The field table supplies what the schema cannot express: that order,
-// and the bounds of sizes and durations.
+// walk visits the keys below n in file order. The field table supplies that order, which the schema cannot express.
 func (n schemaNode) walk(path string, visit func(spec, schemaNode)) {
 	left := maps.Clone(n.Properties)
 	enter := func(s spec, key string) {
@@ -204,39 +219,49 @@ func (n schemaNode) walk(path string, visit func(spec, schemaNode)) {
 	}
 }
 
-func (n schemaNode) row(t *testing.T, s spec) string {
-	values, standard := n.values(), ""
-	if s.min != "" {
-		values += ", " + s.min + " to " + s.max
+// item describes a key. It leaves out bounds, because the error for a value beyond them names them.
+func (n schemaNode) item(t *testing.T, s spec) string {
+	text := "- `" + s.path + "`"
+	switch {
+	case s.required:
+		text += " (required)"
+	case n.Default != nil:
+		text += " (" + defaultCell(t, n.Default) + ")"
+	case n.value().Items != nil:
+		text += " (list)"
 	}
-	if s.required {
-		standard = "required"
-	} else if n.Default != nil {
-		standard = defaultCell(t, n.Default)
+	meaning := ": " + strings.NewReplacer("<", `\<`, "*", `\*`, "$", `\$`).Replace(s.doc)
+	words, choices := notInChoice.Split(s.doc, -1), n.choices()
+	for _, choice := range choices {
+		meaning = strings.ReplaceAll(meaning, " "+choice+": ", " `"+choice+"`: ")
 	}
-	meaning := strings.NewReplacer("|", `\|`, "<", `\<`, "*", `\*`, "$", `\$`).Replace(s.doc)
-	return fmt.Sprintf("| `%s` | %s | %s | %s |\n", s.path, values, strings.ReplaceAll(standard, "|", `\|`), meaning)
+	text += meaning
+	if slices.ContainsFunc(choices, func(choice string) bool { return !slices.Contains(words, choice) }) {
+		text += " Values: `" + strings.Join(choices, "`, `") + "`."
+	}
+	return wrap(text, "  ")
 }
 
-func (n schemaNode) values() string {
-	switch {
-	case len(n.AnyOf) > 1 && strings.Contains(n.AnyOf[1].Pattern, "ms"):
-		return "duration"
-	case len(n.AnyOf) > 1 && strings.Contains(n.AnyOf[1].Pattern, "bB"):
-		return "size"
-	case n.Type == nil && n.AnyOf != nil:
-		return n.AnyOf[0].values()
-	case n.Items != nil:
-		return "list of " + n.Items.values()
-	case n.Enum != nil:
-		var choices []string
-		for _, choice := range n.Enum {
-			if choice != nil {
-				choices = append(choices, fmt.Sprintf("`%v`", cmp.Or(fmt.Sprint(choice), `""`)))
-			}
-		}
-		return strings.Join(choices, ", ")
+// notInChoice matches what separates a choice from the text around it.
+var notInChoice = regexp.MustCompile(`[^\w-]+`)
+
+// value returns the node of the key's usual form. The others are a variable, or another spelling.
+func (n schemaNode) value() schemaNode {
+	if n.Type == nil && n.AnyOf != nil {
+		return n.AnyOf[0].value()
 	}
-	kind, _, _ := strings.Cut(strings.Trim(fmt.Sprint(n.Type), "[]"), " ") // the first of several types
-	return strings.ReplaceAll(kind, "object", "mapping")
+	return n
+}
+
+// choices returns the values that the key, or each item of its list, may have. It returns nil if there is no such set.
+func (n schemaNode) choices() (choices []string) {
+	if n = n.value(); n.Items != nil {
+		return n.Items.choices()
+	}
+	for _, choice := range n.Enum {
+		if choice != nil && choice != "" {
+			choices = append(choices, fmt.Sprint(choice))
+		}
+	}
+	return choices
 }
