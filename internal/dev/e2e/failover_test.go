@@ -25,13 +25,13 @@ import (
 
 // drillBlocks returns the blocks of a drill's section, and those after it.
 func drillBlocks(t *testing.T, way string) []docBlock {
-	return docBlocksFrom(t, "docs/failover.md", map[string]string{
+	return docBlocksFrom(t, "docs/how-to/high-availability.md", map[string]string{
 		"standby": "### A plain standby\n", "patroni": "### Patroni\n",
 		"cloudnativepg": "### CloudNativePG\n", "rds": "### RDS Multi-AZ\n",
 	}[way])
 }
 
-// Each drill has a section in docs/failover.md, and takes its settings from there.
+// Each drill has a section in docs/how-to/high-availability.md, and takes its settings from there.
 func TestFailoverDrill(t *testing.T) {
 	t.Parallel()
 	for way, script := range map[string]func(*failover){
