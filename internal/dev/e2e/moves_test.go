@@ -15,7 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
 )
 
-// The blocks of docs/moves.md, in order.
+// The blocks of docs/how-to/move-postgres.md, in order.
 const (
 	stepRecover = iota
 	stepVerify
@@ -27,7 +27,8 @@ const (
 	stepUnsubscribe
 	stepDrain
 	stepRaiseLSN
-	stepAcceptKafka
+	stepResetStaging
+	stepRestoreStaging
 	stepCount
 )
 
@@ -38,7 +39,7 @@ type moveWay struct {
 	mirrored bool // MirrorMaker reads its Kafka
 }
 
-// Each drill runs the commands of docs/moves.md.
+// Each drill runs the commands of docs/how-to/move-postgres.md.
 func TestMoveDrill(t *testing.T) {
 	t.Parallel()
 	run := func(name string, way moveWay, drill func(*move)) {
@@ -60,6 +61,7 @@ func TestMoveDrill(t *testing.T) {
 	run("generated", mark, (*move).upgradeWithGeneratedColumn)
 	run("same-server", keep, (*move).abandonUpgrade)
 	run("own-slots", drained, (*move).upgradeWithOwnSlots)
+	run("staging", keep, (*move).refreshStaging)
 	run("empty-kafka", mark, (*move).loseKafka)
 	run("mirror", moveWay{after: "mark", mirrored: true}, (*move).loseKafka)
 }
@@ -163,6 +165,30 @@ func (m *move) upgradeWithOwnSlots() {
 	m.prove()
 }
 
+// refreshStaging replaces the database with an earlier dump, which has publications, a guard and outbox rows.
+func (m *move) refreshStaging() {
+	m.sh(0, m.variables()+`pg_dump -Fc -f shop.dump "$OLD"`)
+	m.editNotes()
+	m.awaitDelivery()
+	m.finish()
+	events := m.count("outbox")
+
+	m.step(stepResetStaging)
+	m.sql(m.old, "postgres", "DROP DATABASE shop WITH (FORCE); CREATE DATABASE shop")
+	m.step(stepRestoreStaging)
+	m.catchUp()
+	m.startInstances(logmsg.Streaming)
+	m.sh(0, "walrelay snapshot -c shop.yaml --table public.payments --approve") // it is partitioned
+	m.startApplication()
+	m.awaitDelivery()
+	m.finish()
+	m.proveTablesEqual()
+	events += m.count("outbox")
+	if got := len(m.kafka.WaitCommitted(m.t, shopEventsTopic, events)); got != events {
+		m.t.Errorf("the topic has %d events, want %d", got, events)
+	}
+}
+
 // loseKafka replaces the cluster while the application writes.
 func (m *move) loseKafka() {
 	lost, next := m.kafka, kafkaForJava(m.t)
@@ -179,7 +205,7 @@ func (m *move) loseKafka() {
 	for _, file := range []string{shopEventsFile, shopTablesFile} {
 		m.sh(4, "walrelay run -c "+file, "--accept-kafka")
 	}
-	plan := m.step(stepAcceptKafka)
+	plan := m.sh(0, "yes yes | walrelay recover --accept-kafka"+bothFiles+" 2>&1")
 	m.catchUp() // waits for the snapshot
 	m.startInstances(logmsg.Streaming)
 	if !m.mirrored { // without the checkpoint, nothing shows that the WAL has every event
@@ -241,9 +267,9 @@ type move struct {
 }
 
 func startMove(t *testing.T, way moveWay) *move {
-	m := &move{drillShop: newDrillShop(t), moveWay: way, page: docBlocks(t, "docs/moves.md")}
+	m := &move{drillShop: newDrillShop(t), moveWay: way, page: docBlocks(t, "docs/how-to/move-postgres.md")}
 	if len(m.page) != stepCount {
-		t.Fatalf("docs/moves.md has %d blocks, and the drill knows %d", len(m.page), stepCount)
+		t.Fatalf("docs/how-to/move-postgres.md has %d blocks, and the drill knows %d", len(m.page), stepCount)
 	}
 	if way.mirrored {
 		m.kafka = kafkaForJava(t)
@@ -289,9 +315,9 @@ func (m *move) startNewServer() {
 	m.addNeighbour(m.next)
 }
 
-// variables defines those of docs/moves.md.
+// variables defines those of docs/how-to/move-postgres.md.
 func (m *move) variables() string {
-	return fmt.Sprintf(`export OLD=%s NEW=%s OLD_DATA='%s' NEW_DATA='%s' PATH="$NEW_BIN:$PATH"`+"\n",
+	return fmt.Sprintf(`export OLD=%s STAGING=%[1]s NEW=%s OLD_DATA='%s' NEW_DATA='%s' PATH="$NEW_BIN:$PATH"`+"\n",
 		m.adminDSN(m.old, "shop"), m.adminDSN(m.next, "shop"), m.old.data, m.next.data)
 }
 

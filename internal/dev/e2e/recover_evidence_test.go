@@ -171,7 +171,8 @@ func TestTheColumnThatCheckAdvisesKeepsEventsExactInAMove(t *testing.T) {
 	printed := advice.FindString(b.findings(0, eventsFile)["lost-slot-no-time"].Remedy)
 	b.asApp(printed)
 	b.requireIDs(b.findings(0, eventsFile), "-lost-slot-no-time")
-	documented := strings.Join(strings.Fields(b.blocks("docs/moves.md", "## Give each outbox a time", "sql")[0]), " ")
+	block := b.blocks("docs/how-to/move-postgres.md", "## Give each outbox a time", "sql")[0]
+	documented := strings.Join(strings.Fields(block), " ")
 	if documented != strings.ReplaceAll(printed, `"`, "")+";" {
 		t.Errorf("check prints %s, but the manual has %s", printed, documented)
 	}
