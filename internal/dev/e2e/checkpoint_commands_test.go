@@ -156,7 +156,7 @@ func TestSlotDropDropsTheAnchorToo(t *testing.T) {
 //test:real-kafka
 func TestStartingOverAsDocumented(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../../docs/special-cases/connectors.md")
+	manual, err := os.ReadFile("../../../docs/how-to/monitor.md")
 	if err != nil {
 		t.Fatal(err)
 	}
