@@ -139,7 +139,7 @@ func TestCheckPromisesNoRecoveryWithoutReadOnAnEventTopic(t *testing.T) {
 	u.pg.Exec("ALTER TABLE outbox ADD created_at timestamptz DEFAULT now(), ADD aggregate_seq serial")
 	u.configure("shop", ", tables: [], on-lost-slot: recover", ", sasl: {mechanism: plain, username: walrelay, password: w}",
 		"outbox: [{table: public.outbox, after: keep, snapshot: all}]")
-	acls := u.blocks("docs/least-rights.md", "## Kafka", "sh")[0]
+	acls := u.blocks("docs/reference/rights.md", "## Kafka", "sh")[0]
 	const events = "--resource-pattern-type prefixed --topic outbox.event."
 	u.grantACLs(strings.Replace(acls, "--operation Read "+events, events, 1))
 	u.sh(0, "walrelay run -c c.yaml --until-caught-up")

@@ -166,11 +166,11 @@ func TestTheDocumentedRightsAreEnough(t *testing.T) {
 				kfake.User("PLAIN", "walrelay", "w"))
 			local := strings.NewReplacer("walrelay_shop", "walrelay_shop", "walrelay", u.role, "shop", u.pg.Name).Replace
 			u.pg.Exec(local("CREATE ROLE shop_owner; ALTER TABLE orders OWNER TO shop_owner; " +
-				"ALTER TABLE outbox OWNER TO shop_owner;" + u.blocks("docs/least-rights.md", "## PostgreSQL", "sql")[i]))
+				"ALTER TABLE outbox OWNER TO shop_owner;" + u.blocks("docs/reference/rights.md", "## PostgreSQL", "sql")[i]))
 			u.configure("shop", ", publication-mode: "+mode, ", sasl: {mechanism: plain, username: walrelay, password: w}",
 				"outbox: [{table: public.outbox}]")
 			if mode == "existing" {
-				u.grantACLs(u.blocks("docs/least-rights.md", "## Kafka", "sh")[0])
+				u.grantACLs(u.blocks("docs/reference/rights.md", "## Kafka", "sh")[0])
 			} else { // the first script is run without Write, so the second must add it
 				u.sh(3, "walrelay check -c c.yaml", "transactional id walrelay-shop", "shop.* needs", "event.* needs")
 				u.grantACLs(strings.ReplaceAll(u.sh(3, "walrelay check -c c.yaml --fix=kafka"), "--operation Write", ""))

@@ -71,7 +71,7 @@ func manualsPolicy(u *newUser) []string {
 func TestThePrintedPoliciesAndACLsAllowTheSame(t *testing.T) {
 	t.Parallel()
 	u := &newUser{t: t, dir: t.TempDir()}
-	policy, acls := manualsPolicy(u), aclsOfScript(u, u.blocks("docs/least-rights.md", "## Kafka", "sh")[0])
+	policy, acls := manualsPolicy(u), aclsOfScript(u, u.blocks("docs/reference/rights.md", "## Kafka", "sh")[0])
 	if len(acls) == 0 || !slices.Equal(policy, acls) {
 		t.Errorf("the policy allows\n%s\nand the ACLs\n%s", strings.Join(policy, "\n"), strings.Join(acls, "\n"))
 	}
