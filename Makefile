@@ -115,7 +115,7 @@ OLD_BIN ?= /usr/lib/postgresql/15/bin
 NEW_BIN ?= /usr/lib/postgresql/18/bin
 
 .PHONY: moves
-moves: check-go ## drill docs/moves.md under load; OLD_BIN and NEW_BIN are full PostgreSQL installations; WAY=pg_upgrade, drained, mirror, … for some
+moves: check-go ## drill docs/how-to/move-postgres.md under load; OLD_BIN and NEW_BIN are full PostgreSQL installations; WAY=pg_upgrade, drained, mirror, … for some
 	OLD_BIN='$(OLD_BIN)' NEW_BIN='$(NEW_BIN)' go test -count 1 $(TESTFLAGS) -tags moves -parallel 3 -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestMoveDrill/$(WAY)'
 
 .PHONY: upstream

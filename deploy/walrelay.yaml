@@ -32,7 +32,7 @@ source:
   #database: shop
   #sslmode: prefer
 
-  # Instead of a password, use one of these (docs/least-rights.md). password-command runs for every
+  # Instead of a password, use one of these (docs/reference/rights.md). password-command runs for every
   # new connection and prints the password. iam is aws-rds, azure or gcp.
   #password-command: [vault, kv, get, -field=password, secret/walrelay]
   #iam: aws-rds
@@ -65,7 +65,7 @@ source:
   tables: ["*.*"]
 
   # Columns to include, exclude or mask, by table.
-  # See docs/reference/hidden-columns.md. Tables and columns may be
+  # See docs/how-to/hide-data.md. Tables and columns may be
   # patterns; all matching entries apply. The other mappings by table take patterns too.
   #   include: send only these columns, also after the table is altered.
   #   exclude: leave the column out of every record.
@@ -120,11 +120,11 @@ source:
 
   # Row filters by table, for the stream and snapshots. They need PostgreSQL 15, and their columns
   # must be in the replica identity.
-  # See docs/reference/filters.md. Example: {public.orders: "tenant_id = 7"}.
+  # See docs/how-to/hide-data.md. Example: {public.orders: "tenant_id = 7"}.
   rows: {}
 
   # Operations that produce no record: insert, update, delete, truncate. Outbox events and snapshots
-  # are not affected. See docs/reference/filters.md.
+  # are not affected. See docs/how-to/hide-data.md.
   skip: []
 
   # Tables whose updates produce no record if they change nothing, or only excluded columns and those
@@ -132,7 +132,7 @@ source:
   skip-unchanged: {}
 
   # What happens to the rows of a dropped, detached or truncated partition in the topic: keep or
-  # delete. Without an entry, only a truncated partition loses its rows. See docs/reference/partitions.md.
+  # delete. Without an entry, only a truncated partition loses its rows. See docs/how-to/partitions.md.
   # Example: {public.logs: keep, "audit.*": delete}
   dropped-partitions: {}
 
@@ -167,7 +167,7 @@ source:
   hold: 1d
 
   # After a failover has lost the slot, or PostgreSQL has invalidated it: stop (until somebody runs
-  # walrelay recover), or recover (if that loses no event and keeps their order; docs/failover.md).
+  # walrelay recover), or recover (if that loses no event and keeps their order; docs/how-to/high-availability.md).
   on-lost-slot: stop
 
   # The server sends a large transaction while it runs, so a bulk job does not hold back the others.
@@ -198,7 +198,7 @@ source:
   primary-dsn: ""
 
 # Existing rows are read in chunks and merged into the running stream.
-# See docs/reference/snapshots.md.
+# See docs/how-to/add-a-table.md#backfill-a-large-table.
 snapshot:
   # A physical replica on which tables are read, with the database of source.dsn and a role that has
   # REPLICATION. If it is away, reads wait. verify and the audit still read the primary.
@@ -247,7 +247,7 @@ snapshot:
   rows: {}
 
 # Outbox tables. Each inserted row becomes an event, and the table is not captured as a plain table.
-# Default: none. See docs/reference/outbox.md.
+# Default: none. See docs/how-to/outbox.md.
 #outbox:
   # schema.table, as the catalog spells it, or a pattern such as "tenant_*.outbox". Templates can
   # use {schema} and {table}.
@@ -339,14 +339,14 @@ snapshot:
     # column: a timestamp, boolean, text, enum or integer.
     # value:  what marking writes. Leave it out for a timestamp, or a boolean that is true.
     # also:   further values that count as published.
-    # Default: published_at, or status in a documented layout. See docs/reference/outbox.md.
+    # Default: published_at, or status in a documented layout. See docs/how-to/outbox.md.
     #published:
       #column: ""
       #value: ""
       #also: []
 
     # What happens to a row once its event is in Kafka. This runs in batches, alongside the stream.
-    # See docs/reference/outbox.md.
+    # See docs/how-to/outbox.md.
     # keep:   nothing.
     # mark:   set the column of published. The role needs SELECT, and UPDATE on that column.
     # delete: delete the row. The role needs SELECT and DELETE.
@@ -499,7 +499,7 @@ format:
 
   # Records that Kafka Connect's converters can read: in JSON Schema, json columns are strings, and a
   # truncate that has no schema becomes deletes. See docs/reference/formats.md.
-  # auto:   for tables, unless the connector keeps an earlier form (docs/upgrade.md).
+  # auto:   for tables, unless the connector has stored another form (docs/reference/formats.md).
   # always: also then, and for outbox events.
   # never:  json columns are embedded, and truncates have subjects of their own.
   kafka-connect: auto
@@ -507,7 +507,7 @@ format:
   # How PostgreSQL's types appear in JSON.
   # plain:    as close to PostgreSQL's text as JSON allows.
   # debezium: envelope, keys and values as Debezium's JsonConverter writes them,
-  #           for consumers that read Debezium's topics (docs/reference/debezium-records.md).
+  #           for consumers that read Debezium's topics (docs/reference/debezium-differences.md).
   types: plain
 
   # true: wrap the row with op, before, after and source. false: send only the row.
@@ -616,7 +616,7 @@ kafka:
   # Authentication. plain, scram-sha-256 and scram-sha-512 take username and
   # password. aws-msk-iam uses AWS's default credential chain, or access-key, secret-key and
   # session-token; it can assume role-arn. oauthbearer takes one of token, token-command, iam (azure
-  # or gcp), or token-url with client-id, client-secret and scope. See docs/least-rights.md.
+  # or gcp), or token-url with client-id, client-secret and scope. See docs/reference/rights.md.
   #sasl:
     #mechanism: scram-sha-512
     #username: walrelay
@@ -673,7 +673,7 @@ replay:
   retain-time: 6h
 
 # The leader compares topics with tables beside the stream, and shows the result in the status and
-# the metrics. It needs the ACL Read on the topics. See docs/reference/verify.md.
+# the metrics. It needs the ACL Read on the topics. See docs/how-to/find-missing-data.md#verify-that-topics-equal-their-tables.
 audit:
   enabled: true
   # The share of the time in which it works, or waits for PostgreSQL. Waits for Kafka count a quarter.

@@ -178,7 +178,7 @@ func (a *app) printCheck(r check.Report, summary *check.Summary, f checkFlags) e
 
 func (f checkFlags) manualPage() string {
 	if f.migration != "" {
-		return "docs/reference/migrations.md#check-a-migration"
+		return "docs/how-to/migrations.md#check-a-migration"
 	}
 	return "docs/reference/commands.md#check-a-setup"
 }

@@ -40,7 +40,7 @@ func newReplayCommand(a *app) *cobra.Command {
 		Short: "Deliver a range of the WAL again, while the connector runs",
 		Long: "Delivers a range of the WAL again. It uses a copy of the anchor slot and its own\n" +
 			"transactional id, so the connector keeps running. The records equal the originals,\n" +
-			"plus a replay header; docs/reference/limits.md#replays has the exceptions. They go\n" +
+			"plus a replay header; docs/how-to/send-data-again.md#limits has the exceptions. They go\n" +
 			"to separate topics.\n\n" +
 			"--from-lsn replays what was committed after that LSN. To start at a record, give\n" +
 			"its commit_lsn or position. Snapshot rows are not in the WAL; use\n" +

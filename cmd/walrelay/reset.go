@@ -119,7 +119,7 @@ func (a *app) remove(ctx context.Context, yes bool, scope reset.Options, consequ
 	}
 	if scope.Everything && len(found.Kept) > 0 {
 		_, _ = fmt.Fprintln(a.stderr, "the guard's event triggers stay too, if you have them; to remove them, see "+
-			problem.SourceURL+"docs/reference/migrations.md#do-without-the-guard")
+			problem.SourceURL+"docs/how-to/migrations.md#do-without-the-guard")
 	}
 	if found.IsZero() {
 		_, err = fmt.Fprintf(a.stdout, "nothing to remove for connector %s\n", c.Name)

@@ -146,11 +146,11 @@ func newRequestOutput(c config.Config, shares sharing.Func, r checkpoint.Request
 	} else if shared := sharedTables(shares, r.Tables); r.Replace && len(shared) > 0 {
 		out.Warning = "a truncate in the shared topic of " + strings.Join(shared, ", ") + " could empty other tables, " +
 			"so rows that no longer exist get deletes after the read, if they have a key; " +
-			"see docs/reference/shared-topics.md#what-a-shared-topic-changes"
+			"see docs/how-to/tenants-and-shards.md#what-a-shared-topic-changes"
 	}
 	if out.Warning != "" && policy.KeepsRows(wiring.SkippedOps(c.Source.Skip)) {
 		out.Warning = "no truncate is sent, and source.skip rules out deletes in its place, so rows that no longer exist " +
-			"stay in the topic; see docs/reference/filters.md#skip-operations"
+			"stay in the topic; see docs/how-to/hide-data.md#skip-operations"
 	}
 	if r.Where != "" {
 		out.Where = &r.Where

@@ -593,7 +593,7 @@ func specs() []spec {
 			path: "format.kafka-connect", portable: true,
 			enum: []string{ConnectAuto, ConnectAlways, ConnectNever}, def: ConnectAuto,
 			doc: "Whether json columns and truncates are written so that Kafka Connect's converters can read them. " +
-				"auto: for tables, unless the connector keeps an earlier form (docs/upgrade.md).",
+				"auto: for tables, unless the connector has stored another form (docs/reference/formats.md).",
 		},
 		{
 			path: "format.types", portable: true,

@@ -136,7 +136,7 @@ func (s *session) steps() (lines []string) {
 	}
 	if s.DB.WALEnd < s.Live.Position.LSN {
 		lines = append(lines, "Positions go backwards, so a consumer that compares them would skip new records; see "+
-			"docs/moves.md#if-positions-go-backwards")
+			"docs/how-to/move-postgres.md#if-positions-go-backwards")
 	}
 	return lines
 }

@@ -210,7 +210,7 @@ func (s *sim) rewrite(t *simTable, changes bool) {
 }
 
 // restore takes the database back to a disk snapshot, from which the application continues. The operator follows
-// docs/failover.md, but may put off the requests.
+// docs/how-to/high-availability.md, but may put off the requests.
 func (s *sim) restore(t *simTable) {
 	d, delivered := s.db, s.kafka.position
 	if !s.with["own-topics"] && s.did["swap"] && s.did["rename"] { // see wouldBeAnotherTable
@@ -283,7 +283,7 @@ func (s *sim) writeAsStranger(t *simTable) {
 	s.strangers[s.topic(t).Name] = true
 }
 
-// audited reports whether the audit compares the tables. verify.md: those that share a topic need envelopes for that.
+// audited reports whether the audit compares the tables. Those that share a topic need envelopes for that.
 func (s *sim) audited() bool {
 	if s.options.audit.Limit > 0 && s.with["reread-limit"] { // the tables are above it
 		return false

@@ -126,7 +126,7 @@ func (s *sim) awaitAudit() {
 			return k.foreign && k.damaged
 		})
 		if s.harsh || staysSplit || hasForeignKey || len(s.state.Warnings.List()) > 0 {
-			// repairs.md, "Rows that are kept on purpose"; and it repairs nothing that retention may explain.
+			// The audit leaves rows that are kept on purpose, and it repairs nothing that retention may explain.
 			for _, k := range s.keys {
 				s.lost[k.table] = s.lost[k.table] || k.damaged
 			}

@@ -203,7 +203,7 @@ func (s *sim) checkDelete(r simRecord, position checkpoint.Position) {
 		}
 		return
 	}
-	// repairs.md, "Deletes that wait": limit and dismissal do not apply to verify --repair, TRUNCATE and --replace.
+	// The limit and dismissal do not apply to verify --repair, TRUNCATE and --replace.
 	asked := approved || r.repair == "request" || s.did["truncate "+r.table] || r.repair == audit.Reason && s.did["repair "+r.table]
 	if r.repair != audit.Reason {
 		s.checked["deletes of sweeps"]++

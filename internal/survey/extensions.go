@@ -77,7 +77,7 @@ func (s *Surveyor) compressionWarnings(ctx context.Context, v *Result) (warnings
 		warnings = append(warnings, noteAbout("compressed-chunks",
 			name, "%s has compressed chunks, and TimescaleDB does not put their "+
 				"changes into the stream faithfully; after a write to one, run walrelay verify --repair; "+
-				"see docs/reference/inheritance.md#timescaledb", name))
+				"see docs/how-to/partitions.md#timescaledb", name))
 	}
 	return warnings, nil
 }

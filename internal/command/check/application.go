@@ -13,7 +13,7 @@ import (
 // This file checks what publishing a table does to the application's own statements.
 
 const (
-	forbiddenPage = "docs/special-cases/migrations.md#statements-that-fail-on-a-published-table"
+	forbiddenPage = "docs/how-to/migrations.md#statements-that-fail-on-a-published-table"
 
 	hypertableRemedy = "call create_hypertable in the transaction that creates the table, and use no publication " +
 		"FOR ALL TABLES; see " + forbiddenPage

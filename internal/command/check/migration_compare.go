@@ -75,7 +75,7 @@ func (t *trial) compareIdentities(before, after []identity.Change) {
 // reportReplacedOutbox goes by the entry alone. The connector judges the rows that the new table has when it is found,
 // and neither a trial nor a database in CI has those.
 func (t *trial) reportReplacedOutbox(name string) {
-	const steps = "docs/special-cases/outboxes.md#rename-or-replace-an-outbox-table"
+	const steps = "docs/how-to/outbox.md#rename-or-replace-an-outbox-table"
 	if o := t.o.Survey; glob.Value(o.Snapshot.Outbox, name) != plan.BacklogPending || o.After.Of(name) != outbox.Keep {
 		t.add("migration-replaces-outbox", Warning,
 			"outbox table %s is replaced, which can skip or repeat events, or stop the connector", name).

@@ -25,7 +25,7 @@ func (k *cluster) reportUnerased(p survey.Preview, topics map[string]topic) {
 	}
 	for _, what := range slices.Sorted(maps.Keys(tables)) {
 		k.add("compaction-keeps-old-data", Warning, "compacted topics never remove %s: %s", what, list(tables[what])).
-			Remedy = "if they have personal data, see docs/how-to/erase-data.md"
+			Remedy = "if they have personal data, see docs/how-to/hide-data.md#erase-a-persons-data"
 	}
 }
 

@@ -31,7 +31,7 @@ func (d *database) checkWarehouse() {
 		d.add("identity-full-everywhere", Warning,
 			`source.replica-identity has "*.*": full, so deleted rows stay in Kafka, and a new generated `+
 				"column can make updates fail").Remedy = `write "*.*": default instead, restart, run the script of ` +
-			"check --fix=sql, and remove the entry; first see docs/upgrade.md#leave-replica-identity-full"
+			"check --fix=sql, and remove the entry; first see docs/consumers.md#keep-a-copy-in-a-warehouse"
 	} else if len(partial) > 0 && !o.WholeRows {
 		d.add("warehouse-gets-placeholders", Warning,
 			"without topics.compact-after, a failed lookup leaves a placeholder for a large value in the "+

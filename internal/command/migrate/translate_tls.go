@@ -11,7 +11,7 @@ import (
 const (
 	// nameCheck turns off the check of the server's name if it is set to nothing.
 	nameCheck = "ssl.endpoint.identification.algorithm"
-	tlsPage   = "docs/reference/debezium-options.md#tls"
+	tlsPage   = "docs/reference/debezium-differences.md#tls"
 )
 
 // tlsClient is a Java client whose ssl options become the keys of a section, such as kafka.tls.

@@ -195,7 +195,7 @@ func (d *Draft) Remarks() (lines []string) {
 			rest = append(rest, fmt.Sprintf("%s is an outbox; check its entry and sample record in the file", name))
 		case e.Passed != "" && !glob.Any(d.Outbox, name):
 			rest = append(rest, fmt.Sprintf("%s looks like an outbox, but was passed over: %s; "+
-				"see docs/reference/frameworks.md, or name it with --outbox", name, e.Passed))
+				"see docs/reference/events.md#use-the-outbox-of-a-framework, or name it with --outbox", name, e.Passed))
 		}
 	}
 	return append(lines, rest...)
@@ -205,7 +205,7 @@ const fileLayout = `# "walrelay config print -c FILE" shows every key with its e
 name: %q  # names the slot, the publication and the topics; keep it after the first start
 source:
   dsn: %q
-  # on-lost-slot: recover  # continues by itself after a lost slot, if that loses no event; see docs/failover.md
+  # on-lost-slot: recover  # continues by itself after a lost slot, if that loses no event; see docs/how-to/high-availability.md
 %s%s%stopics:
 %s%skafka:
   brokers: %s

@@ -38,7 +38,7 @@ func (r rival) refusal() *checkpoint.Refusal {
 	steps := []string{
 		"remove the outbox entry from the newer file, and exclude its table in that file's source.tables",
 		"or give the entry other topics, such as topic: \"{prefix}.events\"",
-		"to move the outbox, follow docs/special-cases/outboxes.md#move-an-outbox-to-another-connector",
+		"to move the outbox, follow docs/how-to/outbox.md#move-an-outbox-to-another-connector",
 		"if " + r.connector + " is retired, run walrelay reset with its file, and drop the publications that are kept",
 		"to take over from an entry with after: keep, set snapshot: none, or its delivered rows are sent again",
 	}

@@ -46,7 +46,7 @@ type debeziumCapture struct {
 	debezium   yamlMap
 	format     yamlMap
 	// differ edits what Debezium sent into what we send: each entry is a difference that
-	// docs/reference/debezium-records.md lists.
+	// docs/reference/debezium-differences.md lists.
 	differ []difference
 	major  int // of the PostgreSQL that ours are of
 }

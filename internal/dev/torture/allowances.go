@@ -67,7 +67,7 @@ func (w *world) losesName(t *table) {
 // mayLackKeys records that rows without a key may reach the topic. Only a truncate removes them, if one may be sent.
 func (w *world) mayLackKeys(t *table) {
 	w.allow(t, oracle.RowsWithoutKey)
-	// See docs/reference/formats.md#kafka-connect-sinks, and docs/reference/shared-topics.md#what-a-shared-topic-changes.
+	// See docs/reference/formats.md#kafka-connect-sinks, and docs/how-to/tenants-and-shards.md#what-a-shared-topic-changes.
 	forConnect := w.format.Value != "json" && w.get("format.kafka-connect", "") != "never" &&
 		(!w.format.Envelope || w.compacts() && w.get("format.key", "") == w.format.Value)
 	never := forConnect || w.get("topics.shared", "") != ""
@@ -164,7 +164,7 @@ func (w *world) closeOutboxGap() {
 		w.value("SELECT count(*) FROM pg_publication_tables WHERE schemaname = 'app' AND tablename = 'outbox'") == "0" {
 		return
 	}
-	if w.wasRestoredIntoOutboxGap() { // see docs/failover.md
+	if w.wasRestoredIntoOutboxGap() { // see docs/how-to/high-availability.md
 		w.command("verify", "--repair", "--table", "app.outbox")
 	}
 	w.quietly(func() {

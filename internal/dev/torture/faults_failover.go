@@ -94,7 +94,7 @@ func crashStandby(w *world, _ dice) bool {
 	return connected
 }
 
-// failOver follows docs/failover.md#a-plain-standby.
+// failOver follows docs/how-to/high-availability.md#a-plain-standby.
 func failOver(w *world, _ dice) bool {
 	w.catchUp()
 	standby := w.addStandby(map[string]string{"sync_replication_slots": "on"})

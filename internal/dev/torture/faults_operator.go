@@ -34,7 +34,7 @@ func rereadable(t *table) bool {
 }
 
 // answerDoubts sends the new tables as they are that wait because they look like a protected one. No other table may
-// wait for that. See docs/special-cases/hidden-columns.md#a-new-table-looks-like-a-copy.
+// wait for that. See docs/how-to/hide-data.md#a-new-table-looks-like-a-copy.
 func (w *world) answerDoubts() {
 	isLate := func(t *table) bool { return t.late }
 	isProtected := func(t *table) bool { return hasSecret(t) || t.MaskedKey || t.Visible != nil }

@@ -363,7 +363,7 @@ func attachPartition(w *world, d dice) bool {
 		w.mayLackKeys(t)
 	}
 	refresh := ""
-	switch { // see docs/reference/partitions.md#on-postgresql-14
+	switch { // see docs/how-to/partitions.md#limits
 	case w.major > 14:
 	case d.chance(50):
 		refresh = "; CREATE PUBLICATION refresh; DROP PUBLICATION refresh"

@@ -48,7 +48,7 @@ func (w *world) approveUndecided(t *table, cp checkpoint.Checkpoint) (busy bool)
 		removalWaits := limited && stale.RemovalDoubt.IsPending(m)
 		// See "Who wrote a key" in internal/capture/DESIGN.md.
 		unproven := t.mirrored && !w.namesConnector() && stale.DeletesWait.IsPending(m)
-		// See "walrelay cannot tell whether a partition has lost rows" in docs/special-cases/migrations.md.
+		// See "walrelay cannot tell whether a partition has lost rows" in docs/how-to/migrations.md.
 		mayKeep := t.shape == partitioned && w.get("source.dropped-partitions", "") == "" && stale.DeletesWait.IsPending(m)
 		if undecided || failed || removalWaits || unproven || mayKeep {
 			w.allow(t, oracle.AutomaticRead)

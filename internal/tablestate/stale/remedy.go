@@ -38,7 +38,7 @@ var remedyTexts = map[Remedy]string{
 	NewTopicOrReplace: newTopic + "; or, if consumers read both formats, send the table again with: ${replace}" +
 		orAcceptTopic,
 	OwnTopic:    "give the table a topic of its own, or set format.envelope: true",
-	SharedTopic: "the topic is shared, so it cannot be truncated; see docs/reference/shared-topics.md",
+	SharedTopic: "the topic is shared, so it cannot be truncated; see docs/how-to/tenants-and-shards.md",
 
 	Accept:           "accept that with: ${dismiss}",
 	RemoveRows:       "remove those rows from the consumers' copies, or keep them; then run: ${dismiss}",
@@ -65,7 +65,7 @@ var remedyTexts = map[Remedy]string{
 	SendMarked: "if they are new events, remove that key, restart, and send them with: ${replay}; " +
 		"to end this warning, run: ${dismiss}",
 	AskApplication: "have the application send them again, and end this with: ${dismiss}; " +
-		"to avoid that for new tables, see docs/reference/outbox.md#use-an-outbox-per-tenant",
+		"to avoid that for new tables, see docs/how-to/outbox.md#use-an-outbox-per-tenant",
 }
 
 // ${repair} has two forms. One line names --replace, which works for every table. The steps offer it last.
