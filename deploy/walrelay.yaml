@@ -673,7 +673,7 @@ replay:
   retain-time: 6h
 
 # The leader compares topics with tables beside the stream, and shows the result in the status and
-# the metrics. It needs the ACL Read on the topics. See docs/how-to/find-missing-data.md#verify-that-topics-equal-their-tables.
+# the metrics. It needs the ACL Read on the topics. See docs/how-to/find-missing-data.md.
 audit:
   enabled: true
   # The share of the time in which it works, or waits for PostgreSQL. Waits for Kafka count a quarter.

@@ -291,7 +291,8 @@ func verifySlotMissing(f Facts) error {
 			"or lost in a failover; Patroni drops the slots that it does not know when PostgreSQL restarts",
 			f.SlotName, f.CheckpointTopic, p),
 		Risk: fmt.Sprintf("changes committed after %s may be missing: a new slot begins where it is created", p),
-	}, append(replaceSlot(), "with Patroni, first add the slots to ignore_slots (docs/how-to/high-availability.md#patroni)")...))
+	}, append(replaceSlot(),
+		"with Patroni, first add the slots to ignore_slots (docs/how-to/high-availability.md#patroni)")...))
 }
 
 // verifyPublication refuses a slot without its publication. Creating the publication now would make it newer than

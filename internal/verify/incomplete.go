@@ -48,7 +48,8 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 	if err != nil {
 		return err
 	}
-	return advise.With(refusal, "if consumers lack those events (see docs/how-to/send-data-again.md#send-the-events-of-a-gap), "+
+	return advise.With(refusal, "if consumers lack those events "+
+		"(see docs/how-to/send-data-again.md#send-the-events-of-a-gap), "+
 		"send them with: "+problem.Run(command), refusal.Remedy)
 }
 

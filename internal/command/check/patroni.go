@@ -25,7 +25,8 @@ func (d *database) checkPatroni(ctx context.Context) error {
 		f.Remedy = fmt.Sprintf("unless patronictl show-config lists both slots, add them with patronictl edit-config "+
 			"(docs/how-to/high-availability.md#patroni):\nignore_slots:\n  - {name: %q}\n  - {name: %q}",
 			d.o.Slot, replication.AnchorName(d.o.Slot))
-		f.oneLine = fmt.Sprintf("have patronictl edit-config list %s and %s under ignore_slots (docs/how-to/high-availability.md#patroni); "+
+		f.oneLine = fmt.Sprintf("have patronictl edit-config list %s and %s under ignore_slots "+
+			"(docs/how-to/high-availability.md#patroni); "+
 			"walrelay cannot see that, so then accept this risk", d.o.Slot, replication.AnchorName(d.o.Slot))
 	}
 	return nil

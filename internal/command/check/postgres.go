@@ -244,7 +244,8 @@ func (d *database) checkSettings(s serverSettings) {
 		d.add("failover-may-lose-slot", Warning,
 			"the server has standbys, and a failover may lose the slot or delivered commits").
 			Remedy = "on PostgreSQL 17 or later, set synchronized_standby_slots here, and sync_replication_slots and " +
-			"hot_standby_feedback on the standbys (CloudNativePG: synchronizeLogicalDecoding); see docs/how-to/high-availability.md"
+			"hot_standby_feedback on the standbys (CloudNativePG: synchronizeLogicalDecoding); " +
+			"see docs/how-to/high-availability.md"
 	}
 	d.checkFeedback(s.values)
 	if s.service.name != "" {

@@ -205,7 +205,7 @@ const fileLayout = `# "walrelay config print -c FILE" shows every key with its e
 name: %q  # names the slot, the publication and the topics; keep it after the first start
 source:
   dsn: %q
-  # on-lost-slot: recover  # continues by itself after a lost slot, if that loses no event; see docs/how-to/high-availability.md
+  # on-lost-slot: recover  # continues by itself after a lost slot, if that loses no event (docs/how-to/lost-slot.md)
 %s%s%stopics:
 %s%skafka:
   brokers: %s

@@ -61,7 +61,8 @@ func (s *Sender) verifyTakeover(ctx context.Context, conn *replication.Conn, sto
 				return &checkpoint.Refusal{
 					What: fmt.Sprintf("connector %s has sent outbox %s with after: keep", name, own.Outbox),
 					Risk: "its delivered rows look pending, and would be sent again",
-					Remedy: "set snapshot: none in the entry, as in docs/how-to/outbox.md#move-an-outbox-to-another-connector; " +
+					Remedy: "set snapshot: none in the entry, " +
+						"as in docs/how-to/outbox.md#move-an-outbox-to-another-connector; " +
 						"if some rows are unsent, delete the delivered ones, and set snapshot: all instead",
 				}
 			}

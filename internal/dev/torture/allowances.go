@@ -67,7 +67,8 @@ func (w *world) losesName(t *table) {
 // mayLackKeys records that rows without a key may reach the topic. Only a truncate removes them, if one may be sent.
 func (w *world) mayLackKeys(t *table) {
 	w.allow(t, oracle.RowsWithoutKey)
-	// See docs/reference/formats.md#kafka-connect-sinks, and docs/how-to/tenants-and-shards.md#what-a-shared-topic-changes.
+	// See docs/reference/formats.md#kafka-connect-sinks, and
+	// docs/how-to/tenants-and-shards.md#what-a-shared-topic-changes.
 	forConnect := w.format.Value != "json" && w.get("format.kafka-connect", "") != "never" &&
 		(!w.format.Envelope || w.compacts() && w.get("format.key", "") == w.format.Value)
 	never := forConnect || w.get("topics.shared", "") != ""

@@ -109,7 +109,8 @@ func at(stamp int64) span { return span{stamp, stamp} }
 
 func (a Allowance) covers(s span) bool { return s.first <= a.To && s.last > a.From }
 
-// effects adds what any read means for this kind of table. See docs/how-to/add-a-table.md#if-the-table-has-no-primary-key.
+// effects adds what any read means for this kind of table.
+// See docs/how-to/add-a-table.md#if-the-table-has-no-primary-key.
 func (t *Table) effects(l Limit) effect {
 	e := l.effects()
 	switch {

@@ -255,7 +255,8 @@ type difference struct {
 	removedBy Change // if the table no longer has it
 }
 
-// kept reports whether source.skip explains a row that only the topic has. See docs/how-to/hide-data.md#skip-operations.
+// kept reports whether source.skip explains a row that only the topic has.
+// See docs/how-to/hide-data.md#skip-operations.
 func (j *judge) kept(t *Table, it item) bool {
 	if t.Skipped == "" {
 		return false
