@@ -148,3 +148,26 @@ func TestEveryIDWithAClassIsListed(t *testing.T) {
 		}
 	}
 }
+
+// accept could not end a warning without a class.
+func TestEveryWarningOfTheSurveyHasAClass(t *testing.T) {
+	files, err := filepath.Glob(filepath.Join(mustRoot(t), "internal/survey/*.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	call, found := regexp.MustCompile(`\bwarnAbout\(\s*"([a-z0-9-]+)"`), 0
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range call.FindAllSubmatch(text, -1) {
+			if found++; problem.ID(m[1]).Class() == "" {
+				t.Errorf("%s: give %s a class in class.go, or use noteAbout if it is a choice", file, m[1])
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("no warning was found: has the survey moved?")
+	}
+}
