@@ -293,7 +293,8 @@ func reportText(r replay.Report) string {
 			timeSuffix(t.LastTime))
 	}
 	if r.LastPosition != "" {
-		fmt.Fprintf(&b, "The last position is %s. After the replay, skip the live records up to it.\n", r.LastPosition)
+		fmt.Fprintf(&b, "The last position is %s. After the replay, skip the live records from its start up to there.\n",
+			r.LastPosition)
 	}
 	return b.String()
 }
