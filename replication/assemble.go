@@ -17,7 +17,7 @@ var ErrStreamed = errors.New("a large transaction must be read again, after its 
 // The reasons for ErrStreamed. DESIGN.md explains why each is outside the shape that is known to be exact.
 var (
 	errSpoolLimit = fmt.Errorf("its changes exceed source.spool-limit, or %d MiB if TMPDIR is in memory",
-		spool.MemoryLimit>>20)
+		spool.SpoolMemory>>20)
 	errSavepoint      = errors.New("it has savepoints")
 	errMessage        = errors.New("it has logical messages")
 	errBeforeStart    = errors.New("it began before this session")

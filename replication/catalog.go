@@ -216,11 +216,11 @@ func Tables(ctx context.Context, conn *pgx.Conn) ([]Table, error) { return Table
 // TablesWith is like Tables, but also lists the given partitions and tables of extensions. While tables are read
 // together, the list is read once.
 func TablesWith(ctx context.Context, conn *pgx.Conn, partitions []uint32) ([]Table, error) {
-	listed := pertable.Shared[[]Table](conn, fmt.Sprint("tables with ", partitions))
+	listed := pertable.KeptTogether[[]Table](conn, fmt.Sprint("tables with ", partitions))
 	if *listed != nil {
 		return slices.Clone(*listed), nil
 	}
-	tables, err := relist.Collect(ctx, conn, func(row pgx.CollectableRow) (Table, error) {
+	tables, err := relist.Relist(ctx, conn, func(row pgx.CollectableRow) (Table, error) {
 		var (
 			t              Table
 			identity, leaf string
@@ -309,7 +309,7 @@ SELECT (SELECT ARRAY(`+keyColumnsSQL+`)
 // Describe returns the current definition of tables, by OID, in the form of a RELATION message. It is for checking
 // a configuration before anything is created. The stream's RELATION messages take precedence later.
 func Describe(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]*Relation, error) {
-	defer pertable.Together(conn, oids)()
+	defer pertable.ReadTogether(conn, oids)()
 	tables := make(map[uint32]*Relation, len(oids))
 	for _, oid := range oids {
 		var (
@@ -318,7 +318,7 @@ func Describe(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]*R
 			column   Column
 			primary  bool
 		)
-		err := pertable.Query(ctx, conn, describeSQL, oid).ForEach([]any{
+		err := pertable.QueryTable(ctx, conn, describeSQL, oid).ForEach([]any{
 			&rel.Schema, &rel.Name, &identity, &column.Name, &column.TypeOID, &column.TypeMod, &column.Identity, &primary,
 		}, func() {
 			if primary {
@@ -414,7 +414,7 @@ type ColumnFacts struct {
 
 // ReadColumnFacts reads the ColumnFacts of a table.
 func ReadColumnFacts(ctx context.Context, conn *pgx.Conn, oid uint32) (f ColumnFacts, err error) {
-	err = pertable.Query(ctx, conn, `
+	err = pertable.QueryTable(ctx, conn, `
 SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+catalogsql.HasNoNull("a")+`), '{}'),
        coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+catalogsql.RejectsNull("a")+`), '{}'),
        coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+defaultSQL+` !~ '^NULL(::|$)'), '{}')

@@ -40,7 +40,7 @@ const (
 
 // OtherRelations lists the relations of the users' schemas that Tables leaves out.
 func OtherRelations(ctx context.Context, conn *pgx.Conn) ([]OtherRelation, error) {
-	list, err := relist.Collect(ctx, conn, pgx.RowToStructByPos[OtherRelation], `
+	list, err := relist.Relist(ctx, conn, pgx.RowToStructByPos[OtherRelation], `
 SELECT c.oid, CASE WHEN c.relpersistence = 't' THEN '' ELSE n.nspname END::text, c.relname::text,
        CASE WHEN c.relkind IN ('v', 'm') THEN 'view' WHEN c.relpersistence = 't' THEN 'temporary'
             WHEN c.relispartition THEN 'partition' WHEN c.relkind = 'f' THEN 'foreign'

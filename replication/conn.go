@@ -83,7 +83,7 @@ func NewPrimaryConnector(primary, dsn, appName string, opts ...ConnOption) Conne
 //
 // Errors are classified (see IsConfiguration) and never contain the password. The caller closes the connection.
 func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx.Conn, error) {
-	cfg, err := pgx.ParseConfig(libpq.Rewrite(dsn))
+	cfg, err := pgx.ParseConfig(libpq.RewriteDSN(dsn))
 	if err != nil {
 		return nil, dsnError(err)
 	}
@@ -110,7 +110,7 @@ func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx
 // (replication=database), with the session settings of Connect except tcp_user_timeout. Pass it to
 // ConnectReplication.
 func WalsenderConfig(dsn, appName string, opts ...ConnOption) (*pgconn.Config, error) {
-	cfg, err := pgconn.ParseConfig(libpq.Rewrite(dsn))
+	cfg, err := pgconn.ParseConfig(libpq.RewriteDSN(dsn))
 	if err != nil {
 		return nil, dsnError(err)
 	}
@@ -188,7 +188,7 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 	maps.Copy(cfg.RuntimeParams, settings)
 	cfg.AfterConnect = afterConnect
 	cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
-		return pgproto3.NewFrontend(bigrow.NewReader(r, bigrow.Limit), w)
+		return pgproto3.NewFrontend(bigrow.NewRowReader(r, bigrow.RowLimit), w)
 	}
 	for _, o := range opts {
 		o(cfg)
@@ -208,7 +208,7 @@ func applyLibpqOptions(cfg *pgconn.Config) error {
 		},
 		UserTimeout: tcpUserTimeout,
 	}
-	if err := libpq.Apply(cfg, &tcp); err != nil {
+	if err := libpq.ApplyLibpqOptions(cfg, &tcp); err != nil {
 		return err
 	}
 	dialer := &net.Dialer{

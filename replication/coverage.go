@@ -49,7 +49,7 @@ func Cover(ctx context.Context, conn *pgx.Conn, tables []Table, o PlanOptions) (
 		return Coverage{}, refuseNoPublication(o.Publication, CreatePublicationSQL(tables, o))
 	}
 	// A partitioned table counts as published if its root or all its leaves are published.
-	oids, err := relist.Collect(ctx, conn, pgx.RowTo[uint32], `
+	oids, err := relist.Relist(ctx, conn, pgx.RowTo[uint32], `
 WITH published AS (
   SELECT t.relid FROM pg_catalog.pg_publication p, LATERAL `+publishedSQL(ServerMajor(conn.PgConn()))+` t
    WHERE p.oid = $1)

@@ -297,7 +297,7 @@ func InParts(parts []uint32) string {
 // returns none if the table is not partitioned.
 func PartitionColumns(ctx context.Context, conn *pgx.Conn, oid uint32) (columns []string, err error) {
 	// A partition key's columns depend on their table as a whole (heap.c, StorePartitionKey).
-	err = pertable.Query(ctx, conn, `
+	err = pertable.QueryTable(ctx, conn, `
 SELECT coalesce(array_agg(DISTINCT a.attname::text ORDER BY a.attname::text), '{}')
   FROM `+PartitionTreeSQL("$1::oid")+` t
   JOIN pg_catalog.pg_attribute a ON a.attrelid = t.relid AND a.attnum = ANY (ARRAY(
@@ -338,7 +338,7 @@ func PartitionAncestors(ctx context.Context, conn *pgx.Conn, oid uint32) ([]uint
 
 func partitionsBy(ctx context.Context, conn *pgx.Conn, sql string, oid uint32) ([]uint32, error) {
 	var list []uint32
-	if err := pertable.Query(ctx, conn, "SELECT ARRAY("+sql+")", oid).Scan(&list); err != nil {
+	if err := pertable.QueryTable(ctx, conn, "SELECT ARRAY("+sql+")", oid).Scan(&list); err != nil {
 		return nil, fmt.Errorf("read the partitions of table %d: %w", oid, err)
 	}
 	return list, nil
@@ -347,7 +347,7 @@ func partitionsBy(ctx context.Context, conn *pgx.Conn, sql string, oid uint32) (
 // GeneratedColumns returns the columns that default to a new value for each row, from a sequence or as a random
 // UUID.
 func GeneratedColumns(ctx context.Context, conn *pgx.Conn, oid uint32) (columns []string, err error) {
-	err = pertable.Query(ctx, conn, `
+	err = pertable.QueryTable(ctx, conn, `
 SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum), '{}')
   FROM pg_catalog.pg_attribute a
   LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum

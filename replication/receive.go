@@ -20,7 +20,7 @@ import (
 // hugeMessage is the size from which a message's copies decide the peak memory. There are three: the driver's, the
 // slab and the record. The driver drops its copy with the next read. Freeing it before the slab is pushed leaves two.
 // The next such message gets its slab only when the queue has room for it, so a series of them needs one more.
-const hugeMessage = bigrow.Large
+const hugeMessage = bigrow.LargeRow
 
 // holdsHugeRow reports whether s begins with a huge row. At least a commit follows it, so the next read will return.
 func holdsHugeRow(s *slab) bool {

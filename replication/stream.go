@@ -132,7 +132,7 @@ func Open(ctx context.Context, cfg *pgconn.Config) (*Stream, error) {
 		return newBufferedConn(c), nil
 	}
 	s.cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
-		rows := bigrow.NewReader(r, bigrow.Limit)
+		rows := bigrow.NewRowReader(r, bigrow.RowLimit)
 		rows.InBlock = func() bool { return s.assembler.block != nil }
 		return pgproto3.NewFrontend(rows, w)
 	}
@@ -201,7 +201,7 @@ func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 		"messages 'true'",
 	}
 	s.assembler = assembler{
-		limit: spool.Limit(o.SpoolLimit), sendsEmpty: sendsEmptyTransactions(s.conn.ParameterStatus("server_version")),
+		limit: spool.SpoolLimit(o.SpoolLimit), sendsEmpty: sendsEmptyTransactions(s.conn.ParameterStatus("server_version")),
 	}
 	if o.SpoolLimit > 0 {
 		confirmed, err := s.slotConfirmed(ctx, o.Slot)

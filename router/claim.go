@@ -22,7 +22,7 @@ type claim struct {
 	// Tables can share a topic if they have the same group, and a different or empty keyShape.
 	group    [2]string
 	keyShape string
-	sharing  sharing.Table
+	sharing  sharing.Sharing
 }
 
 func (c claim) String() string { return c.schema + "." + c.name }

@@ -38,7 +38,7 @@ func (p *tablePlan) isUnsendable(column int, text []byte) bool {
 func refuseCut(what string, value []byte) error {
 	return &RouteError{Reason: ReasonOversize, Detail: fmt.Sprintf(
 		"%s has %d bytes, and a row of more than %d MiB is not sent, whatever the topic allows",
-		what, bigrow.Parse(value).Size, bigrow.Limit>>20)}
+		what, bigrow.ParseCut(value).Size, bigrow.RowLimit>>20)}
 }
 
 // refuseCutEvent rejects an outbox row with a cut value. Any column may decide whether and where it is sent.

@@ -199,7 +199,7 @@ func newDeadItem(section, name string, value []byte) deadItem {
 
 func (it *deadItem) setValue(value []byte) {
 	if it.value = value; bigrow.IsCut(value) {
-		it.huge = new(bigrow.Parse(value))
+		it.huge = new(bigrow.ParseCut(value))
 		it.value = it.huge.Prefix
 	}
 }

@@ -94,21 +94,21 @@ func (r *Router) followsSecrets(oid uint32) bool {
 }
 
 func (r *Router) looksSecret(table string, c replication.Column) (bool, error) {
-	if !secretname.Looks(table, c.Name, "S") { // a text would not
+	if !secretname.LooksSecret(table, c.Name, "S") { // a text would not
 		return false, nil
 	}
 	t, err := r.typeOf(c.TypeOID)
 	if err != nil {
 		return false, fmt.Errorf("look up the type of column %s: %w", c.Name, err)
 	}
-	return t == nil || secretname.Looks(table, c.Name, typeCategory(t.Underlying())), nil
+	return t == nil || secretname.LooksSecret(table, c.Name, typeCategory(t.Underlying())), nil
 }
 
-// typeCategory returns the category of a type, as far as secretname.Looks distinguishes it.
+// typeCategory returns the category of a type, as far as secretname.LooksSecret distinguishes it.
 func typeCategory(t *format.Type) string {
 	switch t.OID {
 	case pgtype.UUIDOID:
-		return secretname.UUID
+		return secretname.CategoryUUID
 	case pgtype.BoolOID:
 		return "B"
 	case pgtype.DateOID, pgtype.TimeOID, pgtype.TimetzOID, pgtype.TimestampOID, pgtype.TimestamptzOID:

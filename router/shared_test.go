@@ -9,27 +9,29 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-func sourceInKey(schema, table string) sharing.Table {
-	return sharing.Table{Shared: true, Field: "__source", Source: "shop." + schema + "." + table}
+func sourceInKey(schema, table string) sharing.Sharing {
+	return sharing.Sharing{Shared: true, Field: "__source", Source: "shop." + schema + "." + table}
 }
 
-func always(t sharing.Table) sharing.Func { return func(string, string) sharing.Table { return t } }
+func always(t sharing.Sharing) sharing.SharingFunc {
+	return func(string, string) sharing.Sharing { return t }
+}
 
 func TestWhichTablesMayShareATopic(t *testing.T) {
-	onlyFirst := func(schema, _ string) sharing.Table { return sharing.Table{Shared: schema == "t1"} }
+	onlyFirst := func(schema, _ string) sharing.Sharing { return sharing.Sharing{Shared: schema == "t1"} }
 	for _, tt := range []struct {
 		name      string
-		sharing   sharing.Func
+		sharing   sharing.SharingFunc
 		unwrapped bool
 		key       string // of the second table; the first has id
 		refused   string
 	}{
 		{"source in key", sourceInKey, true, "id", ""},
-		{"unique keys", always(sharing.Table{Shared: true}), true, "id", ""},
-		{"one source for both", always(sharing.Table{Shared: true, Field: "f", Source: "s"}), false, "id", "{schema}"},
-		{"a route alone", always(sharing.Table{Routed: true}), false, "id", "topics.shared is refuse"},
-		{"a route and other keys", always(sharing.Table{Routed: true}), false, "no", ""},
-		{"the same without an envelope", always(sharing.Table{Routed: true}), true, "no", "topics.shared is refuse"},
+		{"unique keys", always(sharing.Sharing{Shared: true}), true, "id", ""},
+		{"one source for both", always(sharing.Sharing{Shared: true, Field: "f", Source: "s"}), false, "id", "{schema}"},
+		{"a route alone", always(sharing.Sharing{Routed: true}), false, "id", "topics.shared is refuse"},
+		{"a route and other keys", always(sharing.Sharing{Routed: true}), false, "no", ""},
+		{"the same without an envelope", always(sharing.Sharing{Routed: true}), true, "no", "topics.shared is refuse"},
 		{"one table is not shared", onlyFirst, false, "no", "for one of them"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -60,7 +62,7 @@ func TestATruncateIsWithheldIfItCouldRemoveTheRowsOfOthers(t *testing.T) {
 		{name: "another connector, no envelope", others: true, unwrapped: true},
 	} {
 		o := testOptions()
-		o.Sharing, o.Unwrapped = always(sharing.Table{Shared: tt.shared}), tt.unwrapped
+		o.Sharing, o.Unwrapped = always(sharing.Sharing{Shared: tt.shared}), tt.unwrapped
 		o.OthersWrite = func(string, string) (bool, error) { return tt.others, nil }
 		rel := &replication.Relation{
 			OID: 1, Schema: "public", Name: "t", Identity: replication.IdentityDefault,
@@ -77,7 +79,7 @@ func TestATruncateIsWithheldIfItCouldRemoveTheRowsOfOthers(t *testing.T) {
 func TestSourceInKeyInRegistryFormats(t *testing.T) {
 	eachRegistryFormat(t, func(t *testing.T, o Options, registry *fakeRegistry) {
 		o.TableTopic = mustTableTopics("all")
-		o.Sharing = func(schema, table string) sharing.Table {
+		o.Sharing = func(schema, table string) sharing.Sharing {
 			s := sourceInKey(schema, table)
 			s.Namespace = "all"
 			return s

@@ -42,7 +42,7 @@ func ValidTopicName(s string) error {
 		return &TopicNameError{Name: s, Reason: "it is an internal Kafka topic"}
 	}
 	for _, r := range s {
-		if !topicname.Allows(r) {
+		if !topicname.TopicAllows(r) {
 			return &TopicNameError{Name: s, Reason: fmt.Sprintf("Kafka does not allow the character %q, "+
 				"only letters, digits, dot, underscore and dash", r)}
 		}
@@ -92,7 +92,7 @@ func (r *Router) validEventTopic(name string) error {
 // outbox topic is never rewritten.
 func SanitizeTopic(s string) string {
 	return strings.Map(func(r rune) rune {
-		if topicname.Allows(r) {
+		if topicname.TopicAllows(r) {
 			return r
 		}
 		return '_'
@@ -100,9 +100,9 @@ func SanitizeTopic(s string) string {
 }
 
 // TableTopics compiles topics.table, a template over {prefix}, {schema} and {table}. Names with characters that are
-// invalid in a topic name are transliterated; see topicname.Segment.
+// invalid in a topic name are transliterated; see topicname.TopicSegment.
 func TableTopics(source, prefix string) (func(schema, table string) string, error) {
-	return tableTopics(source, prefix, topicname.Segment)
+	return tableTopics(source, prefix, topicname.TopicSegment)
 }
 
 // PlainTableTopics is like TableTopics, but replaces invalid characters with underscores, as Debezium and earlier
@@ -112,7 +112,7 @@ func PlainTableTopics(source, prefix string) (func(schema, table string) string,
 }
 
 func tableTopics(source, prefix string, word func(string) string) (func(schema, table string) string, error) {
-	t, err := template.ParseFixed(source, "prefix", "schema", "table")
+	t, err := template.ParseFixedTemplate(source, "prefix", "schema", "table")
 	if err != nil {
 		return nil, fmt.Errorf("template %q: %w", source, err)
 	}

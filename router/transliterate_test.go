@@ -34,7 +34,7 @@ func FuzzTopicWord(f *testing.F) {
 	f.Add("\xff", "�")
 	suffix := regexp.MustCompile(`-[0-9a-f]{8}$`)
 	f.Fuzz(func(t *testing.T, a, b string) {
-		x, y := topicname.Segment(a), topicname.Segment(b)
+		x, y := topicname.TopicSegment(a), topicname.TopicSegment(b)
 		if a != b && x == y && !(suffix.MatchString(a) || suffix.MatchString(b)) {
 			t.Errorf("%q and %q both become %q", a, b, x)
 		}

@@ -110,7 +110,7 @@ func (p *tablePlan) trimmable(row replication.Tuple) (columns []int) {
 		switch c := &p.columns[i]; {
 		case !c.showsValue() || slices.Contains(p.key, i):
 		case bigrow.IsCut(v.Text):
-			sizes[i] = bigrow.Parse(v.Text).Size
+			sizes[i] = bigrow.ParseCut(v.Text).Size
 		case c.mask != nil && v.Kind == replication.ValueText: // the size of the hidden value must not show
 			masked, _ := c.mask.AppendText(nil, v.Text)
 			sizes[i] = len(masked)

@@ -19,7 +19,7 @@ import (
 const maxKeyFiles = 1 << 30
 
 var errKeyFilesFull = fmt.Errorf("they exceed %d MiB, or %d MiB if TMPDIR is in memory",
-	maxKeyFiles>>20, spool.MemoryLimit>>20)
+	maxKeyFiles>>20, spool.SpoolMemory>>20)
 
 // keyFile holds the pinned keys of a range, compressed, in a temporary file. It is written once and then read once.
 type keyFile struct {
@@ -39,7 +39,7 @@ type keyFile struct {
 
 func newKeyFile(shape Shape, after []string, used *atomic.Int64) (*keyFile, error) {
 	s := &spool.Spool{}
-	f := &keyFile{shape: shape, last: after, spool: s, used: used, limit: spool.Limit(maxKeyFiles)}
+	f := &keyFile{shape: shape, last: after, spool: s, used: used, limit: spool.SpoolLimit(maxKeyFiles)}
 	f.release = sync.OnceFunc(func() {
 		used.Add(-s.Size())
 		s.Close()

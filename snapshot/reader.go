@@ -82,7 +82,7 @@ func (w *reader) connect() error {
 	}
 	conn, err := open(w.ctx, nameReader, func(c *pgconn.Config) {
 		c.BuildFrontend = func(r io.Reader, out io.Writer) *pgproto3.Frontend {
-			w.wire = newWire(bigrow.NewReader(r, bigrow.Limit))
+			w.wire = newWire(bigrow.NewRowReader(r, bigrow.RowLimit))
 			return pgproto3.NewFrontend(w.wire, out)
 		}
 		// Limit the load on the source to one process per chunk. JIT compilation would take longer than the read.

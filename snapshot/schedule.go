@@ -26,7 +26,7 @@ func (m *Merger) chunksInFlight() int {
 func (m *Merger) holdsLargeRow() bool {
 	for _, t := range m.active {
 		for _, c := range t.chunks {
-			if int64(c.Rows.Bytes()) > m.o.ChunkBytes+bigrow.Large {
+			if int64(c.Rows.Bytes()) > m.o.ChunkBytes+bigrow.LargeRow {
 				return true
 			}
 		}

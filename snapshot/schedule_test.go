@@ -12,7 +12,7 @@ import (
 func TestNoMoreIsReadWhileALargeRowWaits(t *testing.T) {
 	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", Identity: true}, {Name: "big"}}}
 	now := time.Unix(1000, 0)
-	for size, waits := range map[int]bool{2 << 20: false, 2<<20 + bigrow.Large: true} {
+	for size, waits := range map[int]bool{2 << 20: false, 2<<20 + bigrow.LargeRow: true} {
 		m := NewMerger(Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 2}, 100)
 		m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: checkpoint.TablePending})
 		for _, kind := range []OrderKind{OrderPlan, OrderRange} {

@@ -47,7 +47,7 @@ func (w *wire) readAhead() error {
 	if w.r != w.socket {
 		return nil
 	}
-	for limit, kind := spool.Limit(maxReadAhead), byte(0); kind != ready && w.ahead.Size() < limit; {
+	for limit, kind := spool.SpoolLimit(maxReadAhead), byte(0); kind != ready && w.ahead.Size() < limit; {
 		head, err := w.socket.Peek(headerSize)
 		if err != nil {
 			return err

@@ -229,7 +229,7 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		}
 		writer = replication.NewConnector(dsn.Reveal(), app)
 	}
-	sql, err := textfile.Read(f.migration, textfile.Large)
+	sql, err := textfile.ReadTextFile(f.migration, textfile.LargeFile)
 	if err != nil {
 		return o, fmt.Errorf("--migration: %w", err)
 	}

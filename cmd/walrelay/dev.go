@@ -89,7 +89,7 @@ func validateDevArgs(cmd *cobra.Command, args []string) error {
 func (a *app) dev(ctx context.Context, o sandbox.Options, paths []string) (err error) {
 	for _, path := range paths {
 		a.configFile = path // for the list of its problems
-		text, err := textfile.ReadRaw(path, textfile.Large)
+		text, err := textfile.ReadRawFile(path, textfile.LargeFile)
 		if err != nil {
 			return connector.Usagef("-c: %w; give the path of a readable YAML file, and write a command after --", err)
 		}

@@ -209,7 +209,7 @@ func (a *app) draft(ctx context.Context, f *initFlags) (d scaffold.Draft, passwo
 // nameIn returns the connector's name in a file that --force replaces. A missing or invalid file has none.
 func nameIn(file string) string {
 	var c struct{ Name string }
-	if text, err := textfile.ReadRaw(file, textfile.Large); err != nil || yaml.Unmarshal(text, &c) != nil {
+	if text, err := textfile.ReadRawFile(file, textfile.LargeFile); err != nil || yaml.Unmarshal(text, &c) != nil {
 		return ""
 	}
 	return c.Name

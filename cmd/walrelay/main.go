@@ -27,7 +27,7 @@ func main() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
-	if err := errors.Join(killpoint.Arm(os.Getenv(killpoint.Env)), limitTmp(os.Getenv(tmpLimitEnv))); err != nil {
+	if err := errors.Join(killpoint.ArmKill(os.Getenv(killpoint.KillEnv)), limitTmp(os.Getenv(tmpLimitEnv))); err != nil {
 		_, _ = fmt.Fprintf(os.Stderr, "walrelay: %v\n", err)
 		os.Exit(exitUsage)
 	}

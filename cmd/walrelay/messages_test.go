@@ -46,12 +46,12 @@ func serverProblem(code, message string) problem.Problem {
 }
 
 func waitingPayment(id string) []problem.Problem {
-	event := &waiting.Error{FailedEvent: extras.FailedEvent{
+	event := &waiting.WaitError{FailedEvent: extras.FailedEvent{
 		Outbox: "public.outbox", ID: id, Position: "0000000001A2B3C8-0000000003", Reason: "route",
 		Why:     "topic shop.payment does not exist and topics.create is false",
 		Command: "kafka-topics.sh --bootstrap-server HOST:PORT --create --topic shop.payment --partitions 6",
 	}}
-	board, began := waiting.NewBoard(nil, zerolog.Nop()), time.Unix(0, 0)
+	board, began := waiting.NewWaitBoard(nil, zerolog.Nop()), time.Unix(0, 0)
 	board.Set(event, replication.WAL{Now: began}, began)
 	board.Set(event, replication.WAL{Now: began.Add(time.Hour), End: 2 << 30, Retained: 2 << 30, Limit: 20 << 30}, began)
 	return board.Status().Problems()
@@ -210,11 +210,11 @@ func TestTheFirstLineSaysThatNothingIsDelivered(t *testing.T) {
 		code  problem.Code
 		want  string
 	}{
-		{phase.Streaming, problem.KafkaUnreachable, "not delivering: waiting for Kafka"},
-		{phase.Polling, problem.KafkaUnreachable, "not delivering: waiting for Kafka"},
-		{phase.Streaming, problem.SourceUnreachable, "not delivering: waiting for PostgreSQL"},
-		{phase.Retrying, problem.KafkaUnreachable, "retrying for 3.0 h"},
-		{phase.Streaming, problem.OutboxMarks, "streaming for 3.0 h"},
+		{phase.PhaseStreaming, problem.KafkaUnreachable, "not delivering: waiting for Kafka"},
+		{phase.PhasePolling, problem.KafkaUnreachable, "not delivering: waiting for Kafka"},
+		{phase.PhaseStreaming, problem.SourceUnreachable, "not delivering: waiting for PostgreSQL"},
+		{phase.PhaseRetrying, problem.KafkaUnreachable, "retrying for 3.0 h"},
+		{phase.PhaseStreaming, problem.OutboxMarks, "streaming for 3.0 h"},
 	} {
 		s := statusOutput{Status: relay.Status{Phase: tt.phase, Since: time.Now()}}
 		s.Describe([]problem.Problem{{Code: tt.code, Text: "it failed"}}, s.Since)

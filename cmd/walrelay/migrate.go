@@ -129,11 +129,11 @@ func (m *migration) readFiles() error {
 	m.exists, m.configFile = err == nil || m.back || m.configFile != "", cmp.Or(m.configFile, m.out)
 	var worker []byte
 	if m.worker != "" {
-		if worker, err = textfile.Read(m.worker, textfile.Medium); err != nil {
+		if worker, err = textfile.ReadTextFile(m.worker, textfile.Medium); err != nil {
 			return fmt.Errorf("--worker: %w", err)
 		}
 	}
-	text, err := textfile.Read(m.connector, textfile.Medium)
+	text, err := textfile.ReadTextFile(m.connector, textfile.Medium)
 	if err == nil {
 		m.in.Connector, err = migrate.ParseConnector(string(text), string(worker))
 	}

@@ -57,7 +57,7 @@ type tailFunc func(ctx context.Context, names []string, w io.Writer) error
 // serveAdmin is admin.Run with the status page.
 func (w *observers) serveAdmin(ctx context.Context, r *reloader, o admin.Options) error {
 	info, _ := debug.ReadBuildInfo()
-	page := statuspage.New(statuspage.Options{
+	page := statuspage.NewPage(statuspage.PageOptions{
 		Version: versionLine(version, info), Status: o.Status, Metrics: o.Gatherer, Events: &w.events,
 		ConfigFile: w.configFile, Protected: !o.Token.IsZero(),
 		Audited: func() bool { return r.current.Load().audited },

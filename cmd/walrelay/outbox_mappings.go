@@ -14,7 +14,7 @@ import (
 const mappingsTimeout = 10 * time.Second
 
 // storedMappings returns a function for outbox.Config.Mappings.
-func storedMappings(ctx context.Context, o connector.Spec, polls bool, log zerolog.Logger) func() *mapping.Book {
+func storedMappings(ctx context.Context, o connector.Spec, polls bool, log zerolog.Logger) func() *mapping.Mappings {
 	if polls && !o.EventsWait { // such a connector stores nothing
 		return nil
 	}
@@ -25,7 +25,7 @@ func storedMappings(ctx context.Context, o connector.Spec, polls bool, log zerol
 	return book.Copy
 }
 
-func loadMappings(ctx context.Context, o connector.Spec) (*mapping.Book, error) {
+func loadMappings(ctx context.Context, o connector.Spec) (*mapping.Mappings, error) {
 	ctx, cancel := context.WithTimeout(ctx, mappingsTimeout)
 	defer cancel()
 	k, err := o.OpenKafka(ctx)
@@ -34,5 +34,5 @@ func loadMappings(ctx context.Context, o connector.Spec) (*mapping.Book, error) 
 	}
 	defer k.Close()
 	stored, err := k.Store.LoadMappings(ctx)
-	return mapping.NewBook(stored), err
+	return mapping.NewMappings(stored), err
 }

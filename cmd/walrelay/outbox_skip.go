@@ -51,7 +51,7 @@ func newOutboxSkipCommand(a *app) *cobra.Command {
 }
 
 func (a *app) skipEvent(ctx context.Context, f skipFlags) error {
-	if f.event != "" && !waiting.IsToken(f.event) {
+	if f.event != "" && !waiting.IsSkipToken(f.event) {
 		return &exitError{exitUsage, fmt.Errorf("--event %q is no token: copy it from the command that the status "+
 			"or the log shows, or leave the flag out", f.event)}
 	}
@@ -104,7 +104,7 @@ func skipQuestion(reason string, f skipFlags) (string, error) {
 }
 
 // findWaitingEvent asks the connector. If that has no answer, the token of --event is enough.
-func findWaitingEvent(ctx context.Context, c config.Config, f skipFlags) (*waiting.Status, error) {
+func findWaitingEvent(ctx context.Context, c config.Config, f skipFlags) (*waiting.WaitingEvent, error) {
 	var s statusOutput
 	addr, err := adminURL(f.addr, c.Admin.Listen)
 	if err == nil {
@@ -114,7 +114,7 @@ func findWaitingEvent(ctx context.Context, c config.Config, f skipFlags) (*waiti
 	case err != nil && f.event == "":
 		return nil, fmt.Errorf("find the waiting event: %w; use --addr, or --event with the token from the log", err)
 	case err != nil:
-		return &waiting.Status{Token: f.event, Text: fmt.Sprintf("event %s; its details are unknown: %v", f.event, err)}, nil
+		return &waiting.WaitingEvent{Token: f.event, Text: fmt.Sprintf("event %s; its details are unknown: %v", f.event, err)}, nil
 	case e == nil:
 		return nil, fmt.Errorf("no event waits at %s (phase %s), so nothing was done", addr, s.Phase)
 	case f.event != "" && f.event != e.Token:

@@ -134,8 +134,8 @@ func sendUndelivered(ctx context.Context, o verify.Options, report *verify.Repor
 
 // askWaitingEvent returns a function that asks the connector for the event at which it waits. The result is nil if
 // there is none, or no answer.
-func askWaitingEvent(c config.Config) func(context.Context) *waiting.Status {
-	return func(ctx context.Context) *waiting.Status {
+func askWaitingEvent(c config.Config) func(context.Context) *waiting.WaitingEvent {
+	return func(ctx context.Context) *waiting.WaitingEvent {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		event, _ := findWaitingEvent(ctx, c, skipFlags{}) // the caller names both possibilities then

@@ -165,7 +165,7 @@ func (a *app) newInstance(
 ) (*instance, error) {
 	creds, registry := credentials.New(c, log), prometheus.NewRegistry()
 	registry.MustRegister(creds, buildInfo())
-	tables := series.New(registry)
+	tables := series.NewTableSeries(registry)
 	o, err := wiring.RelayWith(creds, c, log, tables)
 	if err != nil {
 		return nil, err
@@ -176,8 +176,8 @@ func (a *app) newInstance(
 	if o.Intervals, err = relay.Speedup(speedup); err != nil {
 		return nil, err
 	}
-	hold, _ := a.env(pollhold.Env)
-	o.Intervals.CatalogHold = pollhold.File(hold)
+	hold, _ := a.env(pollhold.PollHoldEnv)
+	o.Intervals.CatalogHold = pollhold.PollHold(hold)
 	watch.attach(&o)
 	o.Series, o.Kafka.Hooks = tables, kafka.ClientMetrics(tables)
 	o.Producer.Client.Hooks = o.Kafka.Hooks

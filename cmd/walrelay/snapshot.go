@@ -135,7 +135,7 @@ type requestOutput struct {
 	Warning string `json:"warning,omitempty"`
 }
 
-func newRequestOutput(c config.Config, shares sharing.Func, r checkpoint.Request, offset int64) requestOutput {
+func newRequestOutput(c config.Config, shares sharing.SharingFunc, r checkpoint.Request, offset int64) requestOutput {
 	out := requestOutput{
 		Request: r.ID, Tables: r.Tables, Replace: r.Replace, Topic: c.Kafka.CheckpointTopic, Offset: offset,
 	}
@@ -163,7 +163,7 @@ func newRequestOutput(c config.Config, shares sharing.Func, r checkpoint.Request
 }
 
 // sharedTables returns those of tables whose topics other tables may write to.
-func sharedTables(shares sharing.Func, tables []string) []string {
+func sharedTables(shares sharing.SharingFunc, tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(tables), func(name string) bool {
 		schema, table, _ := strings.Cut(name, ".")
 		return !shares.Of(schema, table).Shared

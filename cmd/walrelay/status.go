@@ -275,12 +275,12 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 	switch {
 	case s.Mode != "":
 		line("lag", "%s (oldest pending row)", units.Duration(seconds(s.LagSeconds)))
-	case s.Phase == phase.Stopped && s.Position != "" && s.Confirmed != "":
+	case s.Phase == phase.PhaseStopped && s.Position != "" && s.Confirmed != "":
 		line("lag", "%s", units.Bytes(s.LagBytes))
-	case s.Phase == phase.Stopped:
-	case s.Phase == phase.Standby:
+	case s.Phase == phase.PhaseStopped:
+	case s.Phase == phase.PhaseStandby:
 		line("lag", "reported by the streaming instance")
-	case s.Phase != phase.Streaming && s.Phase != phase.Stopping:
+	case s.Phase != phase.PhaseStreaming && s.Phase != phase.PhaseStopping:
 		line("lag", "unknown: nothing is being delivered; committed changes have waited for at most %s",
 			units.Duration(seconds(s.LagSeconds)))
 	default:
@@ -295,7 +295,7 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 	switch {
 	case s.Mode != "":
 		line("published", "%d records since the start", s.Records)
-	case s.Phase != phase.Stopped:
+	case s.Phase != phase.PhaseStopped:
 		line("delivered", "%d records, %d transactions since the start", s.Records, s.Transactions)
 	}
 	if s.DeadLetters > 0 {
@@ -364,7 +364,7 @@ const blockedByEvent = "blocked by an event"
 func awaitedServer(p phase.Phase, details []problem.Problem) string {
 	servers := map[problem.Code]string{problem.KafkaUnreachable: "Kafka", problem.SourceUnreachable: "PostgreSQL"}
 	for _, d := range details {
-		if servers[d.Code] != "" && phase.Role(p) == phase.RoleLeader {
+		if servers[d.Code] != "" && phase.RoleOf(p) == phase.RoleLeader {
 			return servers[d.Code]
 		}
 	}

@@ -25,19 +25,19 @@ func TestTheExitCodeOfStatusIsAHealthCheck(t *testing.T) {
 		works    bool
 		ready    bool // in spite of the problems
 	}{
-		{phase.Streaming, nil, true, true}, {phase.Standby, nil, true, true}, {phase.Polling, nil, true, true},
-		{phase.Retrying, []string{"no connection"}, false, false}, {phase.CreatingSlot, nil, false, false},
-		{phase.Streaming, []string{"Kafka takes no batch"}, false, false},
-		{phase.Streaming, []string{"a table was renamed"}, false, true},
+		{phase.PhaseStreaming, nil, true, true}, {phase.PhaseStandby, nil, true, true}, {phase.PhasePolling, nil, true, true},
+		{phase.PhaseRetrying, []string{"no connection"}, false, false}, {phase.PhaseCreatingSlot, nil, false, false},
+		{phase.PhaseStreaming, []string{"Kafka takes no batch"}, false, false},
+		{phase.PhaseStreaming, []string{"a table was renamed"}, false, true},
 	} {
 		addr := serveAdmin(t, admin.Options{
 			Token:  config.NewSecret("t0k3n"),
 			Status: func() any { return map[string]any{"name": "shop", "phase": tt.phase, "problems": tt.problems} },
 			Ready: func() (string, error) {
 				if tt.ready {
-					return phase.Role(tt.phase), nil
+					return phase.RoleOf(tt.phase), nil
 				}
-				return phase.Role(tt.phase), phase.Ready(tt.phase, tt.problems)
+				return phase.RoleOf(tt.phase), phase.Ready(tt.phase, tt.problems)
 			},
 			Problems: func() int { return len(tt.problems) },
 		})
@@ -65,7 +65,7 @@ func TestTheCommandsOfStatusCanBePasted(t *testing.T) {
 		report := problem.NewReport([]problem.Problem{
 			{Code: problem.Other, Warning: true, Text: "it broke", Command: "walrelay verify -c FILE"},
 		})
-		return map[string]any{"name": "shop", "phase": phase.Streaming, "details": report.Details}
+		return map[string]any{"name": "shop", "phase": phase.PhaseStreaming, "details": report.Details}
 	}})
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("my shop.yaml", []byte("name: shop\nadmin: {listen: '"+addr+"'}\n"), 0o600); err != nil {

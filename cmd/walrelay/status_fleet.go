@@ -135,7 +135,7 @@ func (a *app) printFleet(entries []fleetEntry, asJSON bool) (err error) {
 		} else if awaitedServer(e.Phase, e.Details) != "" {
 			doing = "not delivering"
 		}
-		if e.Phase != "" && e.Phase != phase.Standby {
+		if e.Phase != "" && e.Phase != phase.PhaseStandby {
 			lag = "lag " + units.Duration(seconds(e.LagSeconds))
 		}
 		if n := len(e.Details); n > 1 || n == 1 && len(e.Details[0].Tables) > 1 {

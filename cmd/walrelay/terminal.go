@@ -34,7 +34,7 @@ func unescaped(w io.Writer) io.Writer {
 func lineWidth(w io.Writer) int {
 	if f, ok := unescaped(w).(*os.File); ok {
 		if width, _, err := term.GetSize(int(f.Fd())); err == nil {
-			return min(cmp.Or(width, wrap.Width), wrap.Width) // a container's terminal may have no size
+			return min(cmp.Or(width, wrap.LineWidth), wrap.LineWidth) // a container's terminal may have no size
 		}
 	}
 	return 0

@@ -92,21 +92,21 @@ func Escape(m problem.Message) problem.Message {
 // Format returns m as lines. The first begins with head, and the others are indented as far. width is that of the
 // terminal, or 0 for a file or a pipe, in which nothing is wrapped. A command is never wrapped.
 func Format(m problem.Message, head string, width int) string {
-	text, margin := wrap.Prose(head, m.Text, width), strings.Repeat(" ", len(head))
+	text, margin := wrap.WrapProse(head, m.Text, width), strings.Repeat(" ", len(head))
 	if m.Impact != "" {
-		text += wrap.Prose(margin+"impact: ", m.Impact, width)
+		text += wrap.WrapProse(margin+"impact: ", m.Impact, width)
 	}
 	label, below := margin+"fix: ", margin+"     "
 	for i, step := range m.Steps {
 		switch {
 		case step.Command == "":
-			text += wrap.Prose(label, step.Text, width)
+			text += wrap.WrapProse(label, step.Text, width)
 		case i > 0:
-			text += wrap.Prose(below+"  ", step.Command, 0)
+			text += wrap.WrapProse(below+"  ", step.Command, 0)
 		case width == 0: // grep finds it by the label
-			text += wrap.Prose(label, step.Command, 0)
+			text += wrap.WrapProse(label, step.Command, 0)
 		default:
-			text += label + "run:\n" + wrap.Prose(below+"  ", step.Command, 0)
+			text += label + "run:\n" + wrap.WrapProse(below+"  ", step.Command, 0)
 		}
 		label = below
 	}

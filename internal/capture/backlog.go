@@ -122,7 +122,7 @@ func withoutDelivered(pending string, delivered checkpoint.AfterTable) string {
 	if len(delivered.Rows) == 0 {
 		return pending
 	}
-	return fmt.Sprintf("(%s) AND NOT %s", pending, sqlcond.Among(delivered.Key, delivered.Rows))
+	return fmt.Sprintf("(%s) AND NOT %s", pending, sqlcond.AmongKeys(delivered.Key, delivered.Rows))
 }
 
 // holdForCopies returns survey.ErrHeld if events wait, and the migration that replaced an outbox has left pending rows
@@ -223,7 +223,7 @@ func (p *Planner) backlog(ctx context.Context, t snapshot.Table) (outbox.Table, 
 		return b, err
 	}
 	if p.progress(t).Unpublished == outbox.BeginsAgain && b.Order.Primary != nil {
-		if b.Mark != "" || b.After == outbox.Delete { // without a mark, each row that is left is pending
+		if b.Mark != "" || b.After == outbox.AfterDelete { // without a mark, each row that is left is pending
 			return b, nil
 		}
 	}
@@ -236,12 +236,12 @@ func (p *Planner) backlog(ctx context.Context, t snapshot.Table) (outbox.Table, 
 			return none, err
 		}
 	}
-	if !onlyPending || b.After == outbox.Keep { // otherwise the marks show which rows were sent
+	if !onlyPending || b.After == outbox.AfterKeep { // otherwise the marks show which rows were sent
 		if err := p.refuseSentPartition(ctx, t); err != nil {
 			return none, err
 		}
 	}
-	copied := onlyPending && b.After == outbox.Keep && p.recreated(t.OID, entry)
+	copied := onlyPending && b.After == outbox.AfterKeep && p.recreated(t.OID, entry)
 	marksAreReliable := b.Mark != "" && doubt == nil && !copied
 	rowsAreKnown := !onlyPending || marksAreReliable
 	if rowsAreKnown && b.Order.Primary != nil {
@@ -334,7 +334,7 @@ func (p *Planner) marksShowDelivery(t snapshot.Table) bool {
 		return false
 	}
 	entry := p.Selection.Entry(t.OID, t.String())
-	return p.Selection.Wanted(t) && p.onlyPending(entry) && p.After.Of(entry) != outbox.Keep
+	return p.Selection.Wanted(t) && p.onlyPending(entry) && p.After.Of(entry) != outbox.AfterKeep
 }
 
 // canRecover reports whether events that the stream missed can be read from an outbox table.

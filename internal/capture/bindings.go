@@ -5,8 +5,8 @@ import (
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 )
 
-// bindings keeps the checkpoint's Bindings up to date.
-type bindings struct {
+// storedBindings keeps the checkpoint's Bindings up to date.
+type storedBindings struct {
 	lineage *lookup.Selection // may be nil
 	version uint64            // of lineage, when next was computed
 
@@ -17,7 +17,7 @@ type bindings struct {
 }
 
 // follow adds the parts of the Coordinator that store something in the Bindings.
-func (b *bindings) follow(p parts) {
+func (b *storedBindings) follow(p parts) {
 	b.binders = append(b.binders, p.partitions.Bind, p.members.History.Bind)
 	if book := p.o.Planner.Mappings; book != nil {
 		b.binders = append(b.binders, book.Bind)
@@ -28,7 +28,7 @@ func (b *bindings) follow(p parts) {
 }
 
 // dirty reports whether the Bindings have changed since the last checkpoint.
-func (b *bindings) dirty() bool {
+func (b *storedBindings) dirty() bool {
 	if b.lineage != nil && b.lineage.Version() != b.version {
 		b.version = b.lineage.Version()
 		b.next = b.lineage.Bind(b.next)
@@ -39,7 +39,7 @@ func (b *bindings) dirty() bool {
 	return b.next != b.stored
 }
 
-func (b *bindings) checkpoint(cp *checkpoint.Checkpoint) {
+func (b *storedBindings) checkpoint(cp *checkpoint.Checkpoint) {
 	if b.dirty() {
 		b.stored = b.next
 	}

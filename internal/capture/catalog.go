@@ -21,7 +21,7 @@ type Catalog interface {
 	Published(ctx context.Context, publications []string) ([]snapshot.Table, error)
 	// Names is plan.Selection.Names.
 	Names(ctx context.Context, s *plan.Selection) ([]snapshot.Table, error)
-	// Access is snapshot.Access, and CheckCondition is sqlcond.Check.
+	// Access is snapshot.Access, and CheckCondition is sqlcond.CheckCondition.
 	Access(ctx context.Context, tables []uint32) (map[uint32]error, error)
 	CheckCondition(ctx context.Context, t snapshot.Table, condition string) (problem string, err error)
 	Exists(ctx context.Context, table uint32) (bool, error)
@@ -85,7 +85,7 @@ func (d database) Access(ctx context.Context, tables []uint32) (map[uint32]error
 
 // CheckCondition implements Catalog.
 func (d database) CheckCondition(ctx context.Context, t snapshot.Table, condition string) (string, error) {
-	return sqlcond.Check(ctx, d.conn, t.Schema, t.Name, condition)
+	return sqlcond.CheckCondition(ctx, d.conn, t.Schema, t.Name, condition)
 }
 
 // Exists implements Catalog.

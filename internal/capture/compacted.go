@@ -74,9 +74,9 @@ func (r *oldRecords) nextCleanup(t snapshot.Table, was content.Cleanup) content.
 	case fold.Span(nil, start) == 0 && !r.leavesSet1():
 		return content.Cleanup{State: state}
 	}
-	need := tablestate.Need{Cause: policy.Compacted, Why: stale.WhyCompacted}
+	need := tablestate.Need{Cause: policy.CauseCompacted, Why: stale.WhyCompacted}
 	if r.members.Member(t.String()).Repair != nil { // the new repair replaces one that may be about missed deletes
-		need.Cause = policy.Topic
+		need.Cause = policy.CauseTopic
 	}
 	r.members.MarkDue(t, need)
 	return content.Cleanup{State: content.Filling, From: start}

@@ -106,7 +106,7 @@ type Coordinator struct {
 	unclaimed  unclaimedOutboxes
 	followed   followed
 	old        oldRecords
-	bindings   bindings
+	bindings   storedBindings
 	gaps       gaps
 	renewal    Renewal
 
@@ -127,7 +127,7 @@ func NewCoordinator(
 	g := &Coordinator{
 		parts:        parts{o: o, settings: records, held: map[uint32]*router.Batch{}},
 		slotSnapshot: cp.SlotSnapshot, received: from, awaited: make(chan struct{}, 1),
-		bindings: bindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
+		bindings: storedBindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
 	}
 	mo := snapshot.Options{
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers, Order: selection.Order,

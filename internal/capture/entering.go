@@ -54,7 +54,7 @@ func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now 
 	if err != nil {
 		return err
 	}
-	if !policy.Decide(policy.Entered, policy.Facts{Partial: readable}).Reads() {
+	if !policy.Decide(policy.OriginEntered, policy.Facts{Partial: readable}).Reads() {
 		e.unreadable = c.Relation
 		e.markEntered(t, "cannot be read; set REPLICA IDENTITY FULL, or allow snapshots of the table")
 		return nil

@@ -20,10 +20,10 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// followed connects the Coordinator with a children.Tracker. Without source.children: follow it does nothing.
+// followed connects the Coordinator with a children.ChildTracker. Without source.children: follow it does nothing.
 type followed struct {
 	parts
-	tracker *children.Tracker // nil unless children follow
+	tracker *children.ChildTracker // nil unless children follow
 	resumed checkpoint.Position
 
 	// These hold the definitions that need no second look until the next poll, or the next version of the lineage.
@@ -37,7 +37,7 @@ func (f *followed) resume(p parts, cp checkpoint.Checkpoint) {
 	}
 	f.parts, f.resumed = p, cp.Position
 	f.streamed, f.written = map[*replication.Relation]bool{}, map[*replication.Relation]bool{}
-	f.tracker = children.NewTracker(cp.Bindings, p.o.Lineage, f, p.o.Logger)
+	f.tracker = children.NewChildTracker(cp.Bindings, p.o.Lineage, f, p.o.Logger)
 	f.tracker.OnAbandon = func(child string) {
 		p.o.State.Incidents.Report(gapstate.Incident{
 			ID: "child-rows-stay", Table: child,
@@ -220,7 +220,7 @@ func (f *followed) reaches(root, oid uint32, table string) bool {
 func (f *followed) Resend(oid uint32) {
 	t := snapshot.Table{OID: oid}
 	t.Schema, t.Name, _ = strings.Cut(f.o.Lineage.Name(oid), ".")
-	f.members.MarkDue(t, tablestate.Need{Cause: policy.Topic, Why: stale.WhyNameTaken})
+	f.members.MarkDue(t, tablestate.Need{Cause: policy.CauseTopic, Why: stale.WhyNameTaken})
 }
 
 // Unsettled implements children.Roots.
@@ -233,7 +233,7 @@ func (f *followed) Unsettled(root uint32) bool {
 }
 
 // Lose implements children.Roots.
-func (f *followed) Lose(l children.Loss, names []string) (adopts bool) {
+func (f *followed) Lose(l children.ChildLoss, names []string) (adopts bool) {
 	table, list := f.o.Lineage.Name(l.Root), wording.List(names, 5)
 	log := f.o.Logger.With().Str("table", table).Str("partitions", list).Logger()
 	if f.keepsChildren(l.Root) {

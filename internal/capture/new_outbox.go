@@ -113,7 +113,7 @@ func (r *roster) wasEmpty(oid uint32) bool {
 func (p *Planner) lostFirstEvents(ctx context.Context, t snapshot.Table) (deleted bool, err error) {
 	_, begun := p.Checkpoint.Tables[t.OID]
 	// With after: delete, the connector's own deletes in an earlier outbox that is now a partition would count.
-	replaces := p.recreated(t.OID, t.String()) && p.After.Of(t.String()) != outbox.Delete
+	replaces := p.recreated(t.OID, t.String()) && p.After.Of(t.String()) != outbox.AfterDelete
 	if begun || p.Existing || p.Creation != nil ||
 		slices.Contains(p.Selection.Outboxes, t.String()) && !replaces {
 		return false, nil

@@ -131,7 +131,7 @@ func (r *oldRecords) mark(t snapshot.Table, why stale.Subject, columns []string,
 	case !mayRepair:
 		r.warn(t, why, columns, stale.Resend)
 	case why == stale.WhyColumnExcluded:
-		r.members.MarkDue(t, tablestate.Need{Cause: policy.Rewrite, Why: why})
+		r.members.MarkDue(t, tablestate.Need{Cause: policy.CauseRewrite, Why: why})
 	default:
 		r.members.MarkDue(t, tablestate.Need{Cause: stale.InDoubt, Why: why})
 	}

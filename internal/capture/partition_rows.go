@@ -47,7 +47,7 @@ func (r removedRows) Delete(t snapshot.Table, why string) bool {
 	if r.repairs.Describe(t).Key == nil {
 		return false
 	}
-	r.members.MarkDue(t, tablestate.Need{Cause: policy.Partition, Why: stale.Subject(why)})
+	r.members.MarkDue(t, tablestate.Need{Cause: policy.CausePartition, Why: stale.Subject(why)})
 	return true
 }
 

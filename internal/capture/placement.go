@@ -21,7 +21,7 @@ func (p *Planner) checkPlacement(ctx context.Context, topics Topics, o router.Op
 	target := extras.Target{Topic: o.TableTopic(t.Schema, t.Name), Table: t.String(), OID: t.OID}
 	configured := o.Overrides(t.Schema, t.Name)
 	stored, found := p.Placements.Find(target)
-	if !found || placement.Setting(stored).Placement() == configured.Placement() {
+	if !found || placement.PlacementSetting(stored).Placement() == configured.Placement() {
 		return nil
 	}
 	var err error

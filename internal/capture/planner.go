@@ -29,12 +29,12 @@ type Planner struct {
 	Selection *plan.Selection
 	State     *State
 	NewRouter func() (*router.Router, error) // returns a router for inspecting outbox tables
-	After     outbox.Policies
+	After     outbox.AfterPolicies
 
-	DroppedPartitions map[string]string // source.dropped-partitions
-	Placements        *placement.Book   // of the session's router; nil before that exists
+	DroppedPartitions map[string]string     // source.dropped-partitions
+	Placements        *placement.Placements // of the session's router; nil before that exists
 
-	Mappings *mapping.Book // of the outbox tables; may be nil
+	Mappings *mapping.Mappings // of the outbox tables; may be nil
 
 	EventsWait bool                  // dead-letter.events: wait
 	Unclaimed  func(oid uint32) bool // survey.Surveyor.IsUnclaimedOutbox; needed only if events wait
@@ -153,13 +153,13 @@ func (p *Planner) VerifyReadable(ctx context.Context, managed replication.Plan, 
 	return errors.Join(problems...)
 }
 
-// outboxesTogether is pertable.Together for the outboxes among tables.
+// outboxesTogether is pertable.ReadTogether for the outboxes among tables.
 func (p *Planner) outboxesTogether(tables []snapshot.Table) (end func()) {
 	if p.Conn == nil { // a script replaces the database
 		return func() {}
 	}
 	outboxes := slices.DeleteFunc(slices.Clone(tables), func(t snapshot.Table) bool { return !t.Outbox })
-	return pertable.Together(p.Conn, plan.OIDs(outboxes))
+	return pertable.ReadTogether(p.Conn, plan.OIDs(outboxes))
 }
 
 func (p *Planner) isUnfinished(t snapshot.Table) bool { return p.Unfinished.Has(t.OID, t.String()) }

@@ -135,7 +135,7 @@ func (p *Planner) willBeReplaced(t snapshot.Table) bool {
 	if progress.State != checkpoint.TableWaiting || r == nil || r.Where != "" {
 		return false
 	}
-	return r.Replace || policy.Automatic(r)
+	return r.Replace || policy.IsAutomatic(r)
 }
 
 // isBlocked reports whether the topic of a table is one of Planner.BlockedTopics.
@@ -166,7 +166,7 @@ func (r *roster) recordTopics() {
 			r.members.TopicReplaced(t)
 		}
 		if mark, ok := r.o.State.unfilled[t.OID]; ok && r.o.Planner.Selection.Wanted(t) {
-			r.members.MarkDue(t, tablestate.Need{Cause: policy.Topic, Why: stale.Subject(mark.Text)})
+			r.members.MarkDue(t, tablestate.Need{Cause: policy.CauseTopic, Why: stale.Subject(mark.Text)})
 		} else if ok {
 			r.members.MarkStale(t.String(), t.OID, stale.Parse(mark), mark.Text)
 		}
@@ -184,11 +184,11 @@ func (p *Planner) refill(ctx context.Context, topics Topics, topic string, table
 	for _, t := range tables {
 		facts := policy.Facts{Wanted: p.Selection.Wanted(t), Keyed: true} // a new topic needs no truncate
 		_, facts.AboveLimit = policy.AboveLimit(t.Estimate, p.Checkpoint.Tables[t.OID], p.Selection.RereadLimit)
-		switch decided := policy.Decide(policy.Detected, facts); {
+		switch decided := policy.Decide(policy.OriginDetected, facts); {
 		case decided.Reads():
 			r.Tables = append(r.Tables, t.String())
 			continue
-		case decided == policy.AskApproval:
+		case decided == policy.PlanAskApproval:
 			p.State.unfilled[t.OID] = stale.Mark{Kind: stale.Unfilled}.WithText("topic " + topic + " lacks its earlier rows")
 			continue
 		}

@@ -119,7 +119,7 @@ type script struct {
 	backup  fakeDatabase
 	changes []replication.Change // of the open transaction
 
-	snapshots plan.Options
+	snapshots plan.PlanOptions
 	waited    func(oid uint32) bool
 	skip      []replication.Op
 	compare   audit.Compare
@@ -153,7 +153,7 @@ type script struct {
 func newScript(t *testing.T) *script {
 	return &script{
 		t: t, out: &strings.Builder{}, db: &fakeDatabase{tables: map[string]*fakeTable{}, end: 100},
-		snapshots: plan.Options{Readers: 1, Rows: 100, Bytes: 1 << 20},
+		snapshots: plan.PlanOptions{Readers: 1, Rows: 100, Bytes: 1 << 20},
 	}
 }
 
@@ -230,11 +230,11 @@ func (s *script) configure(name string, args []string) bool {
 		s.topics.mirror()
 	case "one-topic":
 		s.format.TableTopic = func(_, _ string) string { return "t" }
-		s.format.Sharing = func(_, table string) sharing.Table {
+		s.format.Sharing = func(_, table string) sharing.Sharing {
 			if slices.Contains(args, "source-in-key") {
-				return sharing.Table{Routed: true, Shared: true, Field: "__source", Source: table}
+				return sharing.Sharing{Routed: true, Shared: true, Field: "__source", Source: table}
 			}
-			return sharing.Table{Routed: len(args) > 0, Shared: len(args) > 0}
+			return sharing.Sharing{Routed: len(args) > 0, Shared: len(args) > 0}
 		}
 	case "reset":
 		s.position, s.stored = nil, nil
@@ -343,7 +343,7 @@ func (s *script) start() {
 func (s *script) startSession() {
 	cp, log := s.load(), zerolog.New(s)
 	s.db.selection = &plan.Selection{
-		Options: s.snapshots, Match: func(string, string) bool { return true },
+		PlanOptions: s.snapshots, Match: func(string, string) bool { return true },
 		HidesKey: HidesKey(lookup.Columns{}, false, nil, nil), SetAside: s.state.SetAside.OIDs, Waited: s.waited,
 	}
 	planner := &Planner{Selection: s.db.selection, State: s.state, Checkpoint: cp, Logger: log, Scripted: s.db}
@@ -524,7 +524,7 @@ func (s *script) RouteChange(_ context.Context, c *replication.Change) (bool, er
 	r, table := recordOf(c), c.Relation.Name
 	r.Topic = s.topic(table)
 	if s.format.Sharing.Of("s", table).HasHeader() {
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: sharing.Header, Value: []byte(".s." + table)})
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: sharing.SharingHeader, Value: []byte(".s." + table)})
 	}
 	s.records, s.produced = append(s.records, describeChange(c)), append(s.produced, r)
 	s.tables.Sent(c)

@@ -28,7 +28,7 @@ const (
 
 // signalTable turns the rows of source.signal-table into requests.
 type signalTable struct {
-	signals.Queue
+	signals.SignalQueue
 	name    string // empty for none
 	planner *Planner
 	resumed checkpoint.Position
@@ -50,14 +50,14 @@ func (st *signalTable) isSignal(c *replication.Change) bool {
 // handleSignal queues the requests of a signal. What is wrong with the signal is only reported. After an error, the
 // next session receives the signal again.
 func (st *signalTable) handleSignal(ctx context.Context, c *replication.Change, now time.Time) error {
-	s, problem := signals.Parse(c)
+	s, problem := signals.ParseSignal(c)
 	log := st.log.With().Str("signal", s.ID).Str("type", s.Type).Logger()
 	var requests []checkpoint.Request
 	switch {
 	case problem != nil:
 	case s.IsWatermark():
 		return nil
-	case s.Type == signals.Log:
+	case s.Type == signals.SignalLog:
 		log.Info().Str("text", s.Message).Msg("log signal")
 	default:
 		reads, problems, err := st.planner.resolveSignal(ctx, s)
@@ -89,7 +89,7 @@ func (st *signalTable) handleSignal(ctx context.Context, c *replication.Change, 
 // resolveSignal returns the tables that a signal can be applied to, and why it cannot be applied to others.
 func (p *Planner) resolveSignal(
 	ctx context.Context, s signals.Signal,
-) (reads []signals.Read, problems []error, err error) {
+) (reads []signals.SignalRead, problems []error, err error) {
 	if !s.NamesTables() {
 		return nil, nil, nil
 	}
@@ -101,7 +101,7 @@ func (p *Planner) resolveSignal(
 	}
 	named, problems := s.Resolve(tables, p.Selection.Matches)
 	switch {
-	case s.Type != signals.Execute:
+	case s.Type != signals.SignalExecute:
 		return named, problems, nil
 	case p.Standby && p.Selection.PrimaryDSN == "":
 		return nil, []error{errors.New("source.dsn is a standby; set source.primary-dsn")}, nil
@@ -132,7 +132,7 @@ func (p *Planner) resolveSignal(
 	return reads, problems, nil
 }
 
-func tablesOf(reads []signals.Read) (tables []snapshot.Table) {
+func tablesOf(reads []signals.SignalRead) (tables []snapshot.Table) {
 	for _, r := range reads {
 		tables = append(tables, r.Table)
 	}

@@ -10,7 +10,7 @@ import (
 // problems in other keys, such as a variable that is set only in the connector's environment. A token that cannot
 // be resolved is left empty.
 func LoadAdmin(path string, env func(string) (string, bool)) (Config, error) {
-	data, err := textfile.ReadRaw(path, textfile.Large)
+	data, err := textfile.ReadRawFile(path, textfile.LargeFile)
 	if err != nil {
 		return Load(path, env) // reports the read error
 	}

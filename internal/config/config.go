@@ -449,7 +449,7 @@ func (c *Config) FillNames() {
 // Load reads, decodes and validates the file at path. env resolves ${VAR}, like os.LookupEnv. The error, if any, is
 // a *Problems that lists every problem; do not use the Config in that case.
 func Load(path string, env func(string) (string, bool)) (Config, error) {
-	data, err := textfile.ReadRaw(path, textfile.Large)
+	data, err := textfile.ReadRawFile(path, textfile.LargeFile)
 	if err != nil {
 		return Config{}, &Problems{list: []Problem{{
 			Path:   path,

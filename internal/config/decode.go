@@ -58,7 +58,7 @@ func (d *decoder) parse(data []byte) (root *yaml.Node, ok bool) {
 			})
 		}
 	}()
-	data = textfile.Decode(data)
+	data = textfile.DecodeText(data)
 	if err := textfile.CheckYAML(data); err != nil {
 		d.problems.add(Problem{Reason: err.Error(), Remedy: "check its path, or cover similar tables with patterns"})
 		return nil, false

@@ -27,7 +27,7 @@ func (d *decoder) scalar(n *yaml.Node, path string, v reflect.Value) bool {
 	case n.Kind != yaml.ScalarNode:
 		d.add(n, path, v.Type(), "must be a single value", kindRemedy(v.Type()))
 		return false
-	case len(n.Value) > textfile.Small:
+	case len(n.Value) > textfile.SmallFile:
 		d.problems.add(Problem{Path: path, Line: n.Line, Reason: "is longer than 1MiB", Remedy: "look for an unclosed quote"})
 		return false
 	}

@@ -83,7 +83,9 @@ func resolve(
 
 // ReadReference reads the file of a ${file:PATH} reference. It holds one password or token, so a large file is the
 // wrong one.
-func ReadReference(path string) ([]byte, error) { return textfile.ReadRaw(path, textfile.Small) }
+func ReadReference(path string) ([]byte, error) {
+	return textfile.ReadRawFile(path, textfile.SmallFile)
+}
 
 // resolveFile returns a file's contents without the trailing newline that editors and echo add.
 func resolveFile(path string, readFile func(string) ([]byte, error)) (string, *failedReference) {

@@ -38,7 +38,7 @@ func (v *validator) sharing(c Config) {
 		v.report("topics.source-field", quoteEmpty(t.SourceField), "is not a valid name of a field",
 			"write letters, digits and _, such as __source")
 	}
-	parsed, err := template.ParseFixed(t.Source, SourceFields()...)
+	parsed, err := template.ParseFixedTemplate(t.Source, SourceFields()...)
 	if err != nil || len(parsed) == 0 {
 		v.report("topics.source", quoteEmpty(t.Source), fmt.Sprint(cmp.Or[any](err, "is empty")), sourceRemedy)
 	}

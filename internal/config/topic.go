@@ -63,7 +63,7 @@ func charProblem(s string) string {
 // it is valid.
 func fixedTemplate(s string, names ...string) (reason, remedy string) {
 	remedy = "write a template of letters, digits, . _ - and {" + strings.Join(names, "}, {") + "}"
-	t, err := template.ParseFixed(s, names...)
+	t, err := template.ParseFixedTemplate(s, names...)
 	switch {
 	case err != nil:
 		return err.Error(), remedy
@@ -76,7 +76,7 @@ func fixedTemplate(s string, names ...string) (reason, remedy string) {
 // rowTemplate checks a template over a row's fields. The field names depend on the table, so they are checked later.
 func rowTemplate(s string, topic bool) (reason, remedy string) {
 	remedy = "write for example orders.{event_type|lower}"
-	t, err := template.Parse(s)
+	t, err := template.ParseTemplate(s)
 	if err != nil {
 		return err.Error(), remedy
 	}
@@ -91,7 +91,7 @@ func topicTemplateProblem(t template.Template) string {
 	var text strings.Builder
 	for _, p := range t {
 		text.WriteString(p.Literal)
-		if n := len(p.Funcs); n > 0 && p.Funcs[n-1].Kind == template.Default {
+		if n := len(p.Funcs); n > 0 && p.Funcs[n-1].Kind == template.FuncDefault {
 			text.WriteString(p.Funcs[n-1].To)
 		}
 	}

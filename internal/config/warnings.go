@@ -21,7 +21,7 @@ func (d *decoder) fileReader(path string, t reflect.Type) func(string) ([]byte, 
 	salt := t == reflect.TypeFor[Secret]() && strings.HasSuffix(path, "."+MaskHMAC)
 	return func(file string) ([]byte, error) {
 		data, err := d.readFile(file)
-		text := textfile.Decode(data)
+		text := textfile.DecodeText(data)
 		if err == nil && len(bytes.TrimSpace(text)) == 0 {
 			d.warn(path, file+" is empty", "write the value into it")
 		}

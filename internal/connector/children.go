@@ -17,7 +17,7 @@ func (s *Spec) FollowChildren() {
 	s.Publications.Match = s.Router.Tables
 	s.Router.TableTopic = ByRoot(families, o.TableTopic)
 	s.Router.Overrides = ByRoot(families, o.Overrides)
-	s.Router.Sharing = func(schema, table string) sharing.Table {
+	s.Router.Sharing = func(schema, table string) sharing.Sharing {
 		root, ok := families.Root(schema, table)
 		if !ok {
 			return o.Sharing.Of(schema, table)

@@ -12,6 +12,6 @@ func (s Spec) SendsOnlyPending(table string) bool {
 		return false
 	}
 	after := s.After.Of(table)
-	skipsMarked := after == outbox.Mark && glob.Value(s.Snapshot.Outbox, table) == plan.BacklogPending
-	return skipsMarked || after == outbox.Delete
+	skipsMarked := after == outbox.AfterMark && glob.Value(s.Snapshot.Outbox, table) == plan.BacklogPending
+	return skipsMarked || after == outbox.AfterDelete
 }

@@ -16,9 +16,9 @@ var aboutRows = []problem.Code{
 func withoutValues(list []problem.Problem) []problem.Problem {
 	list = slices.Clone(list)
 	for i := range list {
-		p, hide := &list[i], rowvalue.HideKnown
+		p, hide := &list[i], rowvalue.HideKnownValues
 		if slices.Contains(aboutRows, p.Code) {
-			hide = rowvalue.Hide
+			hide = rowvalue.HideValues
 		}
 		p.Text, p.Message.Text = hide(p.Text), hide(p.Message.Text)
 	}

@@ -47,8 +47,8 @@ type Spec struct {
 	Checkpoint kafka.StoreOptions
 
 	Router   router.Options
-	Snapshot plan.Options
-	After    outbox.Policies // what happens to delivered outbox rows
+	Snapshot plan.PlanOptions
+	After    outbox.AfterPolicies // what happens to delivered outbox rows
 	Limits   router.Limits
 	Buffer   int64 // bytes read ahead of the batch
 

@@ -36,7 +36,7 @@ type Mode struct {
 type Supervisor struct {
 	log         zerolog.Logger
 	restarts    *prometheus.CounterVec
-	credentials phase.Credentials
+	credentials phase.CredentialsHealth
 	outage      connect.Outage
 	started     bool
 }
@@ -59,7 +59,7 @@ func NewSupervisor(reg prometheus.Registerer, log zerolog.Logger) *Supervisor {
 // Run runs sessions until one ends without an error, or with a fatal one. When ctx ends, it returns an error only if
 // the session could not finish its batch.
 func (s *Supervisor) Run(ctx context.Context, m Mode) error {
-	defer m.SetPhase(phase.Stopped)
+	defer m.SetPhase(phase.PhaseStopped)
 	for _, signal := range m.Signals {
 		if signal.Reason != "" {
 			s.restarts.WithLabelValues(signal.Reason)
@@ -105,7 +105,7 @@ func (s *Supervisor) report(m Mode, err error, reason string) {
 	p := Describe(err)
 	firstRefusal := s.credentials.Refused(p.Code == problem.Credentials)
 	m.SetProblem(p)
-	m.SetPhase(phase.Retrying)
+	m.SetPhase(phase.PhaseRetrying)
 	if s.outage.Fail(time.Now(), reason) || firstRefusal {
 		message := m.RestartMessage
 		if !s.started {

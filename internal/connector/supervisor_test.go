@@ -87,7 +87,7 @@ func TestWhatFollowsAFailedSession(t *testing.T) {
 			m.SetProblem, m.SetPhase = func(p problem.Problem) { problems = append(problems, p.String()) }, func(p phase.Phase) { last = p }
 			err := NewSupervisor(nil, zerolog.Nop()).Run(ctx, m)
 			if waited := time.Since(began) > 0; !errors.Is(err, tt.want) || sessions != tt.sessions || waited != tt.waits ||
-				!slices.Equal(problems, tt.problems) || last != phase.Stopped {
+				!slices.Equal(problems, tt.problems) || last != phase.PhaseStopped {
 				t.Errorf("%s: %v after %d sessions; waited: %t, problems %q, phase %s", tt.name, err, sessions, waited, problems, last)
 			}
 		})

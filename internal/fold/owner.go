@@ -31,8 +31,8 @@ const (
 type Owner struct {
 	o            router.Options
 	topic, label string
-	sharing      sharing.Table
-	ids          []string        // the values of sharing.Header that the table has had
+	sharing      sharing.Sharing
+	ids          []string        // the values of sharing.SharingHeader that the table has had
 	adopted      map[string]bool // those of its former children
 	runID        string
 	// These are JSON strings.
@@ -47,7 +47,7 @@ func NewOwner(o router.Options, topic, schema, table string) *Owner {
 	shared := o.Sharing.Of(schema, table)
 	return &Owner{
 		o: o, topic: topic, label: schema + "." + table, sharing: shared, runID: o.RunID(),
-		ids: []string{sharing.HeaderValue(o.Name, schema, table)}, names: [][2][]byte{{quote(schema), quote(table)}},
+		ids: []string{sharing.SharingHeaderValue(o.Name, schema, table)}, names: [][2][]byte{{quote(schema), quote(table)}},
 		connector: quote(o.Name), prefix: quote(o.Prefix), database: quote(o.Database), source: quote(shared.Source),
 	}
 }
@@ -64,7 +64,7 @@ func (o *Owner) AddNames(names ...string) {
 		schema, table, _ := strings.Cut(name, ".")
 		o.names = append(o.names, [2][]byte{quote(schema), quote(table)})
 		if o.o.Sharing.Of(schema, table).KeyForm(false) == o.sharing.KeyForm(false) {
-			o.ids = append(o.ids, sharing.HeaderValue(o.o.Name, schema, table))
+			o.ids = append(o.ids, sharing.SharingHeaderValue(o.o.Name, schema, table))
 		}
 	}
 }
@@ -74,16 +74,16 @@ func (o *Owner) Adopt(names ...string) {
 	o.adopted = map[string]bool{}
 	for _, name := range names {
 		schema, table, _ := strings.Cut(name, ".")
-		o.adopted[sharing.HeaderValue(o.o.Name, schema, table)] = true
+		o.adopted[sharing.SharingHeaderValue(o.o.Name, schema, table)] = true
 	}
 }
 
 // Sharing returns how the table uses its topic.
-func (o *Owner) Sharing() sharing.Table { return o.sharing }
+func (o *Owner) Sharing() sharing.Sharing { return o.sharing }
 
-// ByHeader tells who wrote r, which need not be decoded. ok is false if it has no sharing.Header.
+// ByHeader tells who wrote r, which need not be decoded. ok is false if it has no sharing.SharingHeader.
 func (o *Owner) ByHeader(r *kgo.Record) (whose Whose, ok bool) {
-	id := Header(r, sharing.Header)
+	id := Header(r, sharing.SharingHeader)
 	if slices.Contains(o.ids, string(id)) {
 		return Own, true
 	}
@@ -94,7 +94,7 @@ func (o *Owner) ByHeader(r *kgo.Record) (whose Whose, ok bool) {
 	return Foreign, id != nil
 }
 
-// Sources returns the values of sharing.Header for which ByHeader may return Own.
+// Sources returns the values of sharing.SharingHeader for which ByHeader may return Own.
 func (o *Owner) Sources() []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(o.ids), maps.Keys(o.adopted)))))
 }
@@ -106,8 +106,8 @@ func (o *Owner) OtherTable(e *Envelope) bool {
 	})
 }
 
-// ByContent tells who wrote a record without sharing.Header. key is its JSON without a schema, and e is nil if it has
-// no envelope. Own only means that it is the connector's: the caller must tell the connector's tables apart.
+// ByContent tells who wrote a record without sharing.SharingHeader. key is its JSON without a schema, and e is nil if
+// it has no envelope. Own only means that it is the connector's: the caller must tell the connector's tables apart.
 func (o *Owner) ByContent(r *kgo.Record, key []byte, e *Envelope) (Whose, error) {
 	// Debezium's own records have a runId, but no position.
 	runID := Header(r, "__debezium.context.runId")

@@ -134,7 +134,7 @@ func (p *Producer) produce(ctx context.Context, b *router.Batch, now time.Time) 
 			}
 			p.client.Produce(ctx, out, promise)
 			if i == 0 && partition == in.first {
-				killpoint.At(killpoint.FirstProduced)
+				killpoint.KillAt(killpoint.FirstProduced)
 			}
 		}
 	}
@@ -154,7 +154,7 @@ func (p *Producer) produceByPartition(ctx context.Context, promise func(*kgo.Rec
 		bytes += len(p.records[i].Key) + len(p.records[i].Value)
 		p.client.Produce(ctx, &p.records[i], promise)
 		if i == 0 {
-			killpoint.At(killpoint.FirstProduced)
+			killpoint.KillAt(killpoint.FirstProduced)
 		}
 		if bytes >= portionBytes {
 			_ = p.client.Flush(noWait) // only ends the lingering; its one error is that of the context

@@ -48,7 +48,7 @@ func (p *Publisher) Publish(ctx context.Context, b *router.Batch) (acked []bool,
 	if err := p.refresh(ctx, b); err != nil {
 		return nil, err
 	}
-	killpoint.At(killpoint.BatchFilled)
+	killpoint.KillAt(killpoint.BatchFilled)
 	records := b.Prefix()
 	p.records, p.headers = grow(p.records, len(records)), grow(p.headers, b.Headers())
 	for i := range p.headers {
@@ -79,7 +79,7 @@ func (p *Publisher) Publish(ctx context.Context, b *router.Batch) (acked []bool,
 			}
 		})
 		if i == 0 {
-			killpoint.At(killpoint.FirstProduced)
+			killpoint.KillAt(killpoint.FirstProduced)
 		}
 	}
 	err = p.client.Flush(ctx)

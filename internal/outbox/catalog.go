@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/pgsession/pertable"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -16,20 +15,9 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
-// Policies maps outbox entries ("schema.table", or a pattern) to Keep, Mark or Delete. It is empty if all are Keep.
-type Policies map[string]string
-
-// Of returns what happens to the delivered rows of an entry. The default is Keep.
-func (p Policies) Of(entry string) string {
-	if policy, ok := glob.Lookup(p, entry); ok {
-		return policy
-	}
-	return Keep
-}
-
-// relations describes the existing tables whose rows are marked or deleted. omits may be nil.
-func (p Policies) relations(
-	ctx context.Context, conn *replication.Conn, omits func(oid uint32, table string) bool,
+// markedRelations describes the existing tables whose rows are marked or deleted. omits may be nil.
+func markedRelations(
+	ctx context.Context, conn *replication.Conn, p AfterPolicies, omits func(oid uint32, table string) bool,
 ) ([]*replication.Relation, error) {
 	tables, err := replication.Tables(ctx, conn)
 	if err != nil {
@@ -38,7 +26,7 @@ func (p Policies) relations(
 	var oids []uint32
 	for _, t := range tables {
 		isOmitted := omits != nil && omits(t.OID, t.String())
-		if p.Of(t.String()) != Keep && !isOmitted {
+		if p.Of(t.String()) != AfterKeep && !isOmitted {
 			oids = append(oids, t.OID)
 		}
 	}
@@ -57,7 +45,7 @@ func (p Policies) relations(
 
 // Catalog builds Targets from PostgreSQL's catalog.
 type Catalog struct {
-	Policies Policies
+	Policies AfterPolicies
 	// Conn is a connection to the server that streams.
 	Conn *replication.Conn
 	// Primary connects to the primary. It is nil if Conn is connected to the primary.
@@ -70,7 +58,7 @@ type Catalog struct {
 
 // Targets returns the tables whose rows are marked or deleted. The error joins the reasons why others cannot be.
 func (c Catalog) Targets(ctx context.Context) ([]*Target, error) {
-	rels, err := c.Policies.relations(ctx, c.Conn, c.Omits)
+	rels, err := markedRelations(ctx, c.Conn, c.Policies, c.Omits)
 	if err != nil {
 		return nil, err
 	}
@@ -98,14 +86,14 @@ func (c Catalog) Target(ctx context.Context, oid uint32, entry string) (*Target,
 func (c Catalog) targets(
 	ctx context.Context, rels []*replication.Relation, entryOf func(*replication.Relation) string,
 ) (targets []*Target, err error) {
-	defer pertable.Together(c.Conn, oidsOf(rels))()
+	defer pertable.ReadTogether(c.Conn, oidsOf(rels))()
 	primary := c.Conn
 	if c.Primary != nil && len(rels) > 0 {
 		if primary, err = c.Primary(ctx); err != nil {
 			return nil, err
 		}
 		defer closeQuietly(ctx, primary)
-		defer pertable.Together(primary, oidsOf(rels))()
+		defer pertable.ReadTogether(primary, oidsOf(rels))()
 	}
 	var problems []error
 	for _, rel := range rels {
@@ -145,10 +133,10 @@ func (c Catalog) target(
 // Config is the part of the configuration that counting and cleaning need. Both work without a stream.
 type Config struct {
 	Entries  []string // names of all outbox entries
-	Policies Policies
+	Policies AfterPolicies
 	Router   router.Options
 	// Mappings, if not nil, returns a copy of the stored mappings.
-	Mappings func() *mapping.Book
+	Mappings func() *mapping.Mappings
 }
 
 // Tables describes the tables whose rows are marked or deleted. If some do not match their configuration,
@@ -165,19 +153,19 @@ func (c Config) Tables(ctx context.Context, conn *replication.Conn) ([]Table, er
 // readTables describes the tables that have a policy. invalid holds, by name, why a table does not match its
 // configuration.
 func readTables(
-	ctx context.Context, conn *replication.Conn, policies Policies, c Config,
+	ctx context.Context, conn *replication.Conn, policies AfterPolicies, c Config,
 ) (tables []Table, invalid map[string]error, err error) {
-	rels, err := policies.relations(ctx, conn, nil)
+	rels, err := markedRelations(ctx, conn, policies, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	defer pertable.Together(conn, oidsOf(rels))()
+	defer pertable.ReadTogether(conn, oidsOf(rels))()
 	// It routes nothing, so it needs no topics.
-	in := routing.Input{Options: c.Router, Lookup: lookup.New(context.WithoutCancel(ctx), conn)}
+	in := routing.RouterInput{Options: c.Router, Lookup: lookup.New(context.WithoutCancel(ctx), conn)}
 	if c.Mappings != nil {
 		in.Mappings = c.Mappings()
 	}
-	r, err := routing.NewStatic(in)
+	r, err := routing.NewStaticRouter(in)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -46,9 +46,9 @@ const pagesPerStep = 1024
 // CleanAll deletes published rows of all configured outbox tables. It neither needs nor disturbs a running
 // connector. After an error the list holds what was done.
 func CleanAll(ctx context.Context, primary replication.Connector, c Config, o CleanOptions) ([]Cleaned, error) {
-	all := Policies{}
+	all := AfterPolicies{}
 	for _, name := range c.Entries {
-		all[name] = Mark // tables with after: keep are cleaned too
+		all[name] = AfterMark // tables with after: keep are cleaned too
 	}
 	conn, err := primary(ctx)
 	if err != nil {
@@ -79,7 +79,7 @@ func CleanAll(ctx context.Context, primary replication.Connector, c Config, o Cl
 	}
 	list := []Cleaned{}
 	for _, t := range tables {
-		if t.Mark == "" && c.Policies.Of(t.String()) == Delete {
+		if t.Mark == "" && c.Policies.Of(t.String()) == AfterDelete {
 			// Delivered rows are gone.
 			list = append(list, Cleaned{Table: t.String(), Dropped: []string{}, Left: []string{}})
 			continue

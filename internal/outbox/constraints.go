@@ -52,7 +52,7 @@ SELECT c.conname::text, pg_catalog.pg_get_expr(c.conbin, c.conrelid), pg_catalog
 func (t *Table) MarkObstacles(ctx context.Context, conn *replication.Conn) (found []Obstacle, err error) {
 	var c markConstraint
 	var constraints []markConstraint
-	err = pertable.Query(ctx, conn, markConstraintsSQL, t.OID, t.Mark).ForEach(
+	err = pertable.QueryTable(ctx, conn, markConstraintsSQL, t.OID, t.Mark).ForEach(
 		[]any{&c.Name, &c.Condition, &c.MarkType, &c.Others, &c.Defaults, &c.NeedsRow, &c.Triggered},
 		func() { constraints = append(constraints, c) })
 	if err != nil {

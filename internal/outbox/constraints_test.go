@@ -14,7 +14,7 @@ func TestConstraintsThatRejectTheMarkAreFound(t *testing.T) {
   CONSTRAINT required CHECK (published_at IS NULL OR tries > 0),
   CONSTRAINT tied CHECK ((published_at IS NULL) = ("the State" LIKE 'pend%')),
   CONSTRAINT unrelated CHECK (tries < 9))`)
-	table, conn := byPublishedAt(s, Mark), s.connect()
+	table, conn := byPublishedAt(s, AfterMark), s.connect()
 	expect := func(want string) {
 		t.Helper()
 		if got, err := table.MarkObstacles(t.Context(), conn); err != nil || fmt.Sprint(got) != want {

@@ -59,7 +59,7 @@ func (t *Table) MayHaveCopies(ctx context.Context, conn *replication.Conn, old u
 	if err != nil {
 		return false, fmt.Errorf("look for early rows in %s: %w", t, err)
 	}
-	keepsOriginals := oldName != nil && t.After != Delete && t.EventID != ""
+	keepsOriginals := oldName != nil && t.After != AfterDelete && t.EventID != ""
 	if !found || !keepsOriginals {
 		return found, nil
 	}

@@ -67,7 +67,8 @@ type insertedTable struct {
 	sentLog, skippedLog connect.LogLimiter
 }
 
-// Decide returns the fate of a streamed change, or a *waiting.Error. It may change the values of an event. m may be nil.
+// Decide returns the fate of a streamed change, or a *waiting.WaitError. It may change the values of an event. m may be
+// nil.
 func (m *Inserts) Decide(ctx context.Context, c *replication.Change) (Fate, error) {
 	if m == nil || len(m.Skip) == 0 || c.Op != replication.OpCreate {
 		return Sent, nil

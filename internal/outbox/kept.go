@@ -64,7 +64,7 @@ func FindKept(
 
 func nextXID(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 	var xid int64
-	err := pertable.Once(ctx, conn, "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8").
+	err := pertable.QueryOnce(ctx, conn, "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8").
 		Scan(&xid)
 	if err != nil {
 		return 0, fmt.Errorf("read the next transaction id: %w", err)

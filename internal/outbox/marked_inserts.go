@@ -96,7 +96,7 @@ func (m *Inserts) findMark(ctx context.Context, t *insertedTable, xid checkpoint
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookup.Timeout)
 	defer cancel()
-	if t.Table, err = ReadTable(ctx, m.Conn, m.Router, t.rel, Keep); err != nil {
+	if t.Table, err = ReadTable(ctx, m.Conn, m.Router, t.rel, AfterKeep); err != nil {
 		return err
 	}
 	t.column = t.columnOf(t.Mark)

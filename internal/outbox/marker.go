@@ -138,14 +138,14 @@ func (m *Marker) do(ctx context.Context, j *Job) error {
 	if !j.selectVisible(seen) {
 		return nil
 	}
-	killpoint.At(killpoint.Marking)
+	killpoint.KillAt(killpoint.Marking)
 	// A single statement keeps the transaction short. Its snapshot is newer than the one checked above.
 	foundNone, err := j.Target.run(ctx, m.conn, j.parameters())
 	if err != nil {
 		return fmt.Errorf("%s rows of %s: %w", j.Target.After, j.Target.String(), err)
 	}
 	j.foundNone = foundNone
-	killpoint.At(killpoint.Marked)
+	killpoint.KillAt(killpoint.Marked)
 	return nil
 }
 

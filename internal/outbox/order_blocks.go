@@ -45,7 +45,7 @@ func (t *Table) ReadSerial(ctx context.Context, conn *replication.Conn) error {
 	if !t.Order.Sequence.rowNumber {
 		return nil
 	}
-	if err := pertable.Query(ctx, conn, sequencesSQL, t.OID, t.Order.Lead).Scan(&t.Order.Serial, &t.Order.Blocks); err != nil {
+	if err := pertable.QueryTable(ctx, conn, sequencesSQL, t.OID, t.Order.Lead).Scan(&t.Order.Serial, &t.Order.Blocks); err != nil {
 		return fmt.Errorf("look up the sequence of %s: %w", t, err)
 	}
 	return nil

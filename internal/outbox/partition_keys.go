@@ -37,7 +37,7 @@ func withPartitionsKey(
 	if keyed.PrimaryKey, err = lookup.PartitionsKey(ctx, conn, rel); err != nil || keyed.PrimaryKey == nil {
 		return rel, k, err
 	}
-	if err := pertable.Query(ctx, conn, partitionColumnsSQL, rel.OID).Scan(&k.rest); err != nil {
+	if err := pertable.QueryTable(ctx, conn, partitionColumnsSQL, rel.OID).Scan(&k.rest); err != nil {
 		return nil, k, fmt.Errorf("read the partition columns of %s.%s: %w", rel.Schema, rel.Name, err)
 	}
 	if slices.ContainsFunc(k.rest, func(name string) bool { return !slices.Contains(facts.NotNull, name) }) {

@@ -214,7 +214,7 @@ func (p *Pending) countAll(ctx context.Context, conn *pgx.Conn) error {
 		p.forget(tables)
 	}
 	p.offsets = nil
-	defer pertable.Together(conn, nil)() // for the next transaction id
+	defer pertable.ReadTogether(conn, nil)() // for the next transaction id
 	var counts []Count
 	problems := []error{listErr}
 	for i := range tables {

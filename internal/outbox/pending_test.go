@@ -19,7 +19,7 @@ func TestPendingRowsOfSeveralTables(t *testing.T) {
 	s := newStand(t, schema+`; CREATE TABLE plain (event_id int, status int); INSERT INTO plain VALUES (1, 0), (2, NULL), (3, 1);
 		CREATE TABLE old (event_id int, created_at timestamp); INSERT INTO old VALUES (1, now() - interval '90 s'), (2, now())`)
 	broken := Table{Schema: "public", Name: "broken", OID: 1, Pending: "true"}
-	tables := []Table{broken, byPublishedAt(s, Mark), {Schema: "public", Name: "plain", Pending: `"status" IS DISTINCT FROM 1`}, {Schema: "public", Name: "old", Created: "created_at"}}
+	tables := []Table{broken, byPublishedAt(s, AfterMark), {Schema: "public", Name: "plain", Pending: `"status" IS DISTINCT FROM 1`}, {Schema: "public", Name: "old", Created: "created_at"}}
 	p := NewPending(prometheus.NewRegistry())
 	misfit := errors.New("public.misfit does not match")
 	p.tables = func(context.Context, *pgx.Conn) ([]Table, error) { return tables, misfit }

@@ -45,7 +45,7 @@ func readMarkColumn(
 	ctx context.Context, conn *pgx.Conn, oid uint32, name string,
 ) (c markColumn, found bool, err error) {
 	c.name = name
-	err = pertable.Query(ctx, conn, `
+	err = pertable.QueryTable(ctx, conn, `
 WITH RECURSIVE a AS (
   SELECT * FROM pg_catalog.pg_attribute WHERE attrelid = $1 AND attname = $2 AND attnum > 0 AND NOT attisdropped
 ), chain(oid) AS (

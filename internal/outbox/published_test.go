@@ -26,13 +26,13 @@ func (s *stand) read(t *testing.T, conn *replication.Conn, columns string, o eve
 		t.Fatal(err)
 	}
 	o.Schema, o.Table, o.Topic = "public", "outbox", "events"
-	r, err := routing.NewStatic(routing.Input{
+	r, err := routing.NewStaticRouter(routing.RouterInput{
 		Options: router.Options{Outbox: []events.Options{o}}, Lookup: lookup.New(t.Context(), conn),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ReadTable(t.Context(), conn, r, described[oid], Mark)
+	return ReadTable(t.Context(), conn, r, described[oid], AfterMark)
 }
 
 func TestSelectingMarkingAndVerifyingAgreeOnWhatIsPublished(t *testing.T) {

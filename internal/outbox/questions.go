@@ -13,8 +13,8 @@ import (
 // Questions makes an insert that may be a copy wait for the operator's answer (DESIGN.md, "Copied rows").
 type Questions struct {
 	Send  map[string]bool // by entry: marked-inserts is send
-	After Policies
-	// Answer returns a *waiting.Error if the operator has given none.
+	After AfterPolicies
+	// Answer returns a *waiting.WaitError if the operator has given none.
 	Answer func(extras.FailedEvent) (send bool, err error)
 	State  CopyState
 

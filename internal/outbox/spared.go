@@ -47,7 +47,7 @@ SELECT ARRAY(
 // FindSpared judges the migration in the open transaction of conn. Without a transaction, no outbox is spared. While
 // tables are read together, it answers as it did first, so the locks of the inspection itself do not count.
 func FindSpared(ctx context.Context, conn *replication.Conn) (Spared, error) {
-	s := pertable.Shared[Spared](conn, touchedSQL)
+	s := pertable.KeptTogether[Spared](conn, touchedSQL)
 	if s.touched != nil || conn.PgConn().TxStatus() != 'T' {
 		return *s, nil
 	}

@@ -59,7 +59,7 @@ SELECT EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_type y ON y.
 	if err != nil {
 		return false, fmt.Errorf("look up the transaction that named %s: %w", t.Entry, err)
 	}
-	marksShowDelivery := m.Questions.After.Of(t.Entry) != Keep
+	marksShowDelivery := m.Questions.After.Of(t.Entry) != AfterKeep
 	if named || marksShowDelivery {
 		return named, nil
 	}

@@ -23,7 +23,7 @@ type Table struct {
 	OID          uint32
 	Schema, Name string
 	Entry        string // name of its outbox entry; may be a former name of the table
-	After        string // Keep, Mark or Delete
+	After        string // Keep, Mark or AfterDelete
 	EventID      string // the column of the event's id; empty if the id is inside a column
 	// Where is the SQL condition for rows that are events. It is empty if all are.
 	Where string

@@ -15,7 +15,7 @@ import (
 
 // TrackerOptions configures a Tracker. Without Policies no other field is needed, and the Tracker does nothing.
 type TrackerOptions struct {
-	Policies Policies
+	Policies AfterPolicies
 	// Entries maps a table's OID to its outbox entry. A table that is missing is looked up by its name.
 	Entries map[uint32]string
 	// Targets are the tables known at the start. LoadTarget loads others, and reloads those that changed.
@@ -175,7 +175,7 @@ func (t *Tracker) renamedTargets() ([]*Target, error) {
 	var targets []*Target
 	for oid, known := range t.old.Tables {
 		entry := t.o.Entries[oid]
-		if len(known.Rows) == 0 || t.o.Policies.Of(entry) == Keep ||
+		if len(known.Rows) == 0 || t.o.Policies.Of(entry) == AfterKeep ||
 			slices.ContainsFunc(t.o.Targets, func(target *Target) bool { return target.OID == oid }) {
 			continue
 		}
@@ -237,7 +237,7 @@ func (t *Tracker) plan(rel *replication.Relation, at Progress) (*keyPlan, error)
 	if !ok {
 		entry = rel.Schema + "." + rel.Name
 	}
-	if t.o.Policies.Of(entry) != Keep {
+	if t.o.Policies.Of(entry) != AfterKeep {
 		if p.lane = t.lanes[rel.OID]; p.lane == nil {
 			// The table was created or recreated since the start, or renamed before it.
 			target, err := t.o.LoadTarget(t.base, rel.OID, entry)
@@ -328,7 +328,7 @@ func (t *Tracker) Resent(c *replication.Change, at Progress) error {
 	if err != nil || p.lane == nil {
 		return err
 	}
-	if at.ByCount && p.lane.target.After == Delete {
+	if at.ByCount && p.lane.target.After == AfterDelete {
 		return nil // the row is all that could show a missing event
 	}
 	id := idOf(c, at)

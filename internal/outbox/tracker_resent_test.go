@@ -39,7 +39,7 @@ func TestResentRowsAreFoundByTheirPlace(t *testing.T) {
 	}
 
 	b := newAfterBench(t, stored, "o")
-	b.lanes[1].target.After, b.at.ByCount = Delete, true
+	b.lanes[1].target.After, b.at.ByCount = AfterDelete, true
 	send(b, 5, func(c *replication.Change) error { return b.Resent(c, b.at) })
 	if b.round() {
 		t.Errorf("deleted %v, although only a count says that they were delivered", b.m.marked)

@@ -15,7 +15,7 @@ import (
 // DryRun runs the checks of a start. It locks no rows.
 type DryRun struct {
 	Poller *Poller
-	mapped *mapping.Book       // by the last call of Tables outside a transaction
+	mapped *mapping.Mappings   // by the last call of Tables outside a transaction
 	admin  *kafka.Client       // of the last call of Facts, or nil
 	tables []replication.Table // of the last call of Tables
 }
@@ -37,7 +37,7 @@ func (d *DryRun) Tables(
 	ctx context.Context, conn *replication.Conn, f replication.Facts,
 ) (p survey.Preview, err error) {
 	s := &session{p: d.Poller, log: d.Poller.o.Logger, conn: conn, catalog: kafka.NewTopics(nil)}
-	s.admin, s.mappings = d.admin, mapping.NewBook(f.Checkpoint.Bindings)
+	s.admin, s.mappings = d.admin, mapping.NewMappings(f.Checkpoint.Bindings)
 	s.storesMappings, s.hasRun = d.Poller.o.EventsWait, f.Checkpoint.Bindings != nil
 	// A connector that stores its mappings has made them before the migration, even if a database in CI has none.
 	if conn.PgConn().TxStatus() != 'T' {

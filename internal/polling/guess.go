@@ -34,7 +34,7 @@ func (s *session) checkGuess(ctx context.Context, t outbox.Table, isNew bool) er
 	switch {
 	case err != nil || doubt == nil:
 		return err
-	case t.After == outbox.Delete && doubt.AllNew: // every row is sent and deleted, whatever status means
+	case t.After == outbox.AfterDelete && doubt.AllNew: // every row is sent and deleted, whatever status means
 	case known:
 		s.warnings = append(s.warnings, problem.ID("outbox-mark-doubtful").About(t.String(), doubt.Warning()))
 	default:

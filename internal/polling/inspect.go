@@ -36,7 +36,7 @@ type schema struct {
 
 // loadSchema looks up the configured tables.
 func (p *Poller) loadSchema(
-	ctx context.Context, conn *replication.Conn, catalog *kafka.Topics, database string, mappings *mapping.Book,
+	ctx context.Context, conn *replication.Conn, catalog *kafka.Topics, database string, mappings *mapping.Mappings,
 	sender *ownership.Sender,
 ) (f schema, err error) {
 	if f.outboxes, f.oids, err = p.findTables(ctx, conn); err != nil {
@@ -46,12 +46,12 @@ func (p *Poller) loadSchema(
 	if err != nil {
 		return schema{}, err
 	}
-	in := routing.Input{Options: p.o.Router, Topics: catalog, Lookup: lookup.New(ctx, conn), Mappings: mappings}
+	in := routing.RouterInput{Options: p.o.Router, Topics: catalog, Lookup: lookup.New(ctx, conn), Mappings: mappings}
 	in.Options.Database = database
 	if sender != nil { // otherwise nothing is sent
 		in.Options.HoldEvent = p.o.HoldEvent(catalog, sender.Hold)
 	}
-	if f.router, err = routing.NewStatic(in, slices.Collect(maps.Values(relations))...); err != nil {
+	if f.router, err = routing.NewStaticRouter(in, slices.Collect(maps.Values(relations))...); err != nil {
 		return schema{}, err
 	}
 	for _, oid := range f.oids {
@@ -64,9 +64,9 @@ func (p *Poller) loadSchema(
 func (f *schema) describe(
 	ctx context.Context, conn *replication.Conn, o Outbox, rel *replication.Relation,
 ) (outbox.Table, error) {
-	after := outbox.Mark
+	after := outbox.AfterMark
 	if o.Delete {
-		after = outbox.Delete
+		after = outbox.AfterDelete
 	}
 	return outbox.ReadTable(ctx, conn, f.router, rel, after)
 }
@@ -77,7 +77,7 @@ func (p *Poller) pendingTables(ctx context.Context, conn *replication.Conn) ([]o
 	if err != nil {
 		return nil, err
 	}
-	defer pertable.Together(conn, f.oids)()
+	defer pertable.ReadTogether(conn, f.oids)()
 	var out []outbox.Table
 	var problems []error
 	for i, rel := range f.relations {
@@ -120,7 +120,7 @@ func (s *session) inspect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer pertable.Together(s.conn, slices.DeleteFunc(slices.Clone(f.oids), s.spared.Has))()
+	defer pertable.ReadTogether(s.conn, slices.DeleteFunc(slices.Clone(f.oids), s.spared.Has))()
 	s.router = f.router
 	s.warnUnmatched(f.outboxes)
 	var problems []error
@@ -267,7 +267,7 @@ func (s *session) checkPrivileges(ctx context.Context) error {
 		}
 		var role, grantee string
 		var may bool
-		if err := pertable.Query(ctx, s.conn, `
+		if err := pertable.QueryTable(ctx, s.conn, `
 SELECT quote_ident(current_user), quote_ident(`+catalogsql.Grantee("current_user")+`),
        (SELECT bool_and(has_table_privilege($1::oid, trim(p))) FROM unnest(string_to_array($2, ',')) p)`,
 			t.relation.OID, rights).Scan(&role, &grantee, &may); err != nil {

@@ -32,7 +32,7 @@ func (s *session) inspectMapped(ctx context.Context, store *kafka.Store) error {
 			}
 			s.storesMappings = false
 		} else if stored != nil {
-			s.mappings = mapping.NewBook(stored)
+			s.mappings = mapping.NewMappings(stored)
 		}
 	}
 	if err := s.sender.Begin(ctx, s.conn, checkpoint.Checkpoint{Bindings: s.mappings.Copy().Bind(stored)}); err != nil {

@@ -14,7 +14,7 @@ import (
 func (s *session) preferIndexOrder(ctx context.Context) error {
 	for _, t := range s.tables {
 		indexed, err := pgsession.Get(ctx, s.conn, func() (found bool, err error) {
-			err = pertable.Query(ctx, s.conn, `
+			err = pertable.QueryTable(ctx, s.conn, `
 SELECT EXISTS (SELECT FROM pg_catalog.pg_index i
                  JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
                 WHERE i.indrelid = $1 AND a.attname = $2 AND i.indisvalid AND (i.indpred IS NOT NULL OR $3))`,

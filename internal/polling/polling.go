@@ -43,7 +43,7 @@ type Poller struct {
 	metrics       *metrics
 	pending       *outbox.Pending
 	wait          eventWait
-	deadEvents    *undelivered.Board
+	deadEvents    *undelivered.LedgerBoard
 
 	supervisor *connector.Supervisor
 	reached    *connector.Reached
@@ -52,7 +52,7 @@ type Poller struct {
 	rivals     ownership.Running
 
 	events    atomic.Pointer[kafka.EventTopics] // of the latest session, or nil
-	mappings  atomic.Pointer[mapping.Book]      // likewise
+	mappings  atomic.Pointer[mapping.Mappings]  // likewise
 	stall     phase.Stall
 	connected phase.Connections
 
@@ -73,12 +73,12 @@ func New(o Options) *Poller {
 		reached:       &connector.Reached{},
 		routerMetrics: kafka.NewMetrics(o.Registerer),
 		pending:       outbox.NewPending(o.Registerer),
-		deadEvents:    undelivered.NewBoard(o.Registerer),
+		deadEvents:    undelivered.NewLedgerBoard(o.Registerer),
 		topics:        newTopicMemory(),
 		logged:        map[string]bool{},
-		status:        Status{Name: o.Router.Name, Mode: "polling", Phase: phase.Starting, Since: time.Now()},
+		status:        Status{Name: o.Router.Name, Mode: "polling", Phase: phase.PhaseStarting, Since: time.Now()},
 	}
-	p.wait.board = waiting.NewBoard(o.Registerer, o.Logger)
+	p.wait.board = waiting.NewWaitBoard(o.Registerer, o.Logger)
 	if o.EventsWait {
 		p.o.Router.OnFailedEvent = p.wait.decide
 	}
@@ -119,7 +119,7 @@ func (p *Poller) Run(ctx context.Context) error {
 		Reached: p.reached,
 		Signals: []connector.Signal{
 			{Err: errUnfinished, Verdict: connector.Fatal}, {Err: errAltered, Verdict: connector.Restart},
-			{Err: waiting.ErrEvent, Verdict: connector.Restart},
+			{Err: waiting.ErrWaiting, Verdict: connector.Restart},
 			{Err: errUnfit, Verdict: connector.Retry, Reason: "table"},
 			{Err: errTopicDenied, Verdict: connector.Retry, Reason: "kafka"},
 		},

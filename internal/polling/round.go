@@ -99,7 +99,7 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 	if isSlow {
 		stopped = nil
 	}
-	if stopped != nil && !errors.As(stopped, new(*router.StopError)) && !errors.Is(stopped, waiting.ErrEvent) {
+	if stopped != nil && !errors.As(stopped, new(*router.StopError)) && !errors.Is(stopped, waiting.ErrWaiting) {
 		return outcome{}, stopped
 	}
 	limit := s.p.o.Limits.Records
@@ -149,7 +149,7 @@ var errUnfinished = errors.New("the current batch was not published and marked w
 func (s *session) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
 	working, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	release := context.AfterFunc(ctx, func() {
-		s.p.setPhase(phase.Stopping)
+		s.p.setPhase(phase.PhaseStopping)
 		if connect.Sleep(working, s.p.o.StopTimeout) == nil {
 			cancel(fmt.Errorf("%w (%s): the next start publishes it, possibly a second time",
 				errUnfinished, s.p.o.StopTimeout))
@@ -200,7 +200,7 @@ func (s *session) publish(ctx context.Context, t *table, rows []lockedRow) error
 	}
 	acked, publishErr := s.publishBatch(ctx)
 	publishErr = connector.OnKafka(publishErr)
-	killpoint.At(killpoint.Committed)
+	killpoint.KillAt(killpoint.Committed)
 	type group struct {
 		table string
 		mark  bool
@@ -227,7 +227,7 @@ func (s *session) publish(ctx context.Context, t *table, rows []lockedRow) error
 	if err := s.exec(ctx, "COMMIT"); err != nil {
 		return withEarlier(fmt.Errorf("commit the marks of %s: %w", t.name(), err), publishErr)
 	}
-	killpoint.At(killpoint.Confirmed)
+	killpoint.KillAt(killpoint.Confirmed)
 	s.p.published(t, n)
 	return publishErr
 }

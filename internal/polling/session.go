@@ -53,7 +53,7 @@ type session struct {
 	topicTime   time.Duration    // for which the current round has waited for topics
 	topicErrors map[string]error // of awaitTopic, until a row needs the topic
 
-	mappings       *mapping.Book
+	mappings       *mapping.Mappings
 	storesMappings bool
 	hasRun         bool      // in this process, or in one that has stored its mappings
 	waitsForFile   bool      // an entry that does not fit its table is not refused
@@ -64,7 +64,7 @@ type session struct {
 func (p *Poller) session(ctx context.Context) error {
 	s := &session{p: p, log: p.o.Logger, topicErrors: map[string]error{}}
 	defer s.close(ctx)
-	p.setPhase(phase.Connecting)
+	p.setPhase(phase.PhaseConnecting)
 	p.setBusy(true)
 	if err := s.open(ctx); err != nil {
 		return err
@@ -77,7 +77,7 @@ func (p *Poller) session(ctx context.Context) error {
 	p.setBusy(false)
 	p.setProblem(problem.Problem{})
 	p.supervisor.Recovered()
-	p.setPhase(phase.Polling)
+	p.setPhase(phase.PhasePolling)
 	s.log.Info().Int("tables", len(s.tables)).Dur("interval_seconds", p.o.Interval).Msg(logmsg.PollingStarted)
 	watched, stopWatch := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup

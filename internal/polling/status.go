@@ -24,7 +24,7 @@ type Status struct {
 	Tables      []TableStatus `json:"tables,omitempty"`
 	WaitingFor  []string      `json:"waiting_for,omitempty"`
 	// WaitingEvent is the event that cannot be delivered, or nil.
-	WaitingEvent *waiting.Status `json:"waiting_event,omitempty"`
+	WaitingEvent *waiting.WaitingEvent `json:"waiting_event,omitempty"`
 	problem.Report
 }
 
@@ -61,7 +61,7 @@ func (p *Poller) Status(own ...problem.Problem) Status {
 // Ready returns the instance's role, and an error if it is not ready.
 func (p *Poller) Ready() (role string, err error) {
 	s := p.Status()
-	return phase.Role(s.Phase), phase.Ready(s.Phase, s.Problems)
+	return phase.RoleOf(s.Phase), phase.Ready(s.Phase, s.Problems)
 }
 
 // Healthy returns an error if the process cannot recover by itself.
@@ -69,7 +69,7 @@ func (p *Poller) Healthy() error { return p.supervisor.Healthy() }
 
 // metrics are the poller's own metrics. kafka.Metrics counts the records.
 type metrics struct {
-	state    *phase.Gauge
+	state    *phase.PhaseGauge
 	isrShort prometheus.Gauge
 }
 
@@ -79,7 +79,7 @@ func newMetrics(reg prometheus.Registerer, lag func() float64) *metrics {
 		Help: "Age of the oldest row that is not published; 0 when caught up.",
 	}, lag)
 	return &metrics{
-		state: phase.NewGauge(reg, phase.Polled()),
+		state: phase.NewPhaseGauge(reg, phase.PollingPhases()),
 		isrShort: promauto.With(reg).NewGauge(prometheus.GaugeOpts{
 			Name: "walrelay_isr_short_partitions",
 			Help: "Partitions written to whose in-sync replicas are fewer than their replicas.",
@@ -90,7 +90,7 @@ func newMetrics(reg prometheus.Registerer, lag func() float64) *metrics {
 func (p *Poller) setPhase(now phase.Phase) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.status.Phase, p.status.Since = now, phase.Since(p.status.Phase, now, p.status.Since, time.Now())
+	p.status.Phase, p.status.Since = now, phase.PhaseSince(p.status.Phase, now, p.status.Since, time.Now())
 	p.metrics.state.Set(now)
 }
 

@@ -82,7 +82,7 @@ func (s *session) settleBatch(
 	if err := s.flush(ctx); err != nil {
 		return nil, err
 	}
-	killpoint.At(killpoint.Committed)
+	killpoint.KillAt(killpoint.Committed)
 	for _, e := range settled {
 		if err := e.AppendReceipt(s.router, s.batch); err != nil {
 			return nil, err

@@ -22,13 +22,13 @@ var errTopicDenied = errors.New("not authorized to write to a topic")
 
 // eventWait is the state of dead-letter.events: wait that outlives a session.
 type eventWait struct {
-	board *waiting.Board
-	acls  waiting.ACLs
+	board *waiting.WaitBoard
+	acls  waiting.ACLFinder
 	shard int64          // of the board's event
 	skips []waiting.Skip // only during Skip
 }
 
-func (w *eventWait) decide(e extras.FailedEvent) error { return waiting.Decide(e, w.skips...) }
+func (w *eventWait) decide(e extras.FailedEvent) error { return waiting.SkipOrWait(e, w.skips...) }
 
 // Skip makes the pending rows that skip covers dead letters, and returns their number. It works like any instance
 // until each table is caught up or waits for another event, so it publishes the rows around them too.
@@ -47,7 +47,7 @@ func (s *session) roundUnlessWaiting(ctx context.Context, t *table) (outcome, er
 	o, err := s.round(ctx, t)
 	shown := w.board.Event()
 	isShown := shown != nil && shown.Table == t.relation.OID
-	event, waits := errors.AsType[*waiting.Error](err)
+	event, waits := errors.AsType[*waiting.WaitError](err)
 	if !waits {
 		if err == nil && isShown && !o.awaitedTopic && !slices.Contains(o.untried, w.shard) {
 			w.board.Clear()
@@ -74,7 +74,7 @@ func (s *session) checkWaitingEvent() error {
 	if w.skips != nil || s.waitingSince.IsZero() || time.Since(s.waitingSince) < retryEventAfter {
 		return nil
 	}
-	return waiting.ErrEvent
+	return waiting.ErrWaiting
 }
 
 // noteDenial prepares the next session for a missing ACL. err has ended the polling, and the result replaces it.

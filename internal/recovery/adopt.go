@@ -103,7 +103,7 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 			continue
 		}
 		here := checkpoint.Member{
-			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Audit: auditstate.Decisions(m.Audit),
+			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Audit: auditstate.AuditDecisions(m.Audit),
 			KeyForm: m.KeyForm, Placement: m.Placement,
 			FormerKeyTypes: m.FormerKeyTypes, WasOutbox: m.WasOutbox,
 		}
@@ -141,7 +141,7 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 			here.KnownColumns[a.oid(oid)] = names
 		}
 	}
-	here.Outboxes = mapping.Adopt(b, func(name string) uint32 { return a.tables[name].OID })
+	here.Outboxes = mapping.AdoptMappings(b, func(name string) uint32 { return a.tables[name].OID })
 	here.EventTables, here.Children = nil, nil
 	for _, oid := range b.EventTables {
 		if exists(oid) {

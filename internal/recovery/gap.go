@@ -167,7 +167,7 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 		return err
 	}
 	if noFinder == nil {
-		defer pertable.Together(o.Finder.Conn, g.searches.OIDs())()
+		defer pertable.ReadTogether(o.Finder.Conn, g.searches.OIDs())()
 	}
 	for _, found := range g.outboxes {
 		if err := s.inspectOutbox(ctx, found); err != nil {
@@ -315,7 +315,7 @@ func (g *gap) steps() (lines []string) {
 			line += fmt.Sprintf(" For %d of the rows that is likely, but not proved: only their transaction ids show that "+
 				"they are new. If old rows were updated in the gap, consumers get their expired events again.", n)
 		}
-		if o.search.Table.After == outbox.Delete {
+		if o.search.Table.After == outbox.AfterDelete {
 			line += " A row that the application itself has deleted in the gap is not sent, and may leave no trace."
 		}
 		if setval := o.search.Setval; setval != "" {

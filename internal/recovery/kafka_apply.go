@@ -192,7 +192,7 @@ func (s *session) pendingMarks() *checkpoint.After {
 	tables := map[uint32]checkpoint.AfterTable{}
 	maps.Copy(tables, after.Tables)
 	for _, t := range s.topics.outboxes {
-		if _, known := tables[t.OID]; !known && s.o.After.Of(t.String()) != outbox.Keep {
+		if _, known := tables[t.OID]; !known && s.o.After.Of(t.String()) != outbox.AfterKeep {
 			tables[t.OID] = checkpoint.AfterTable{From: s.delivered().Next()}
 		}
 	}

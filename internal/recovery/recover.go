@@ -286,7 +286,7 @@ func (p *Plan) provideSlot(ctx context.Context) error {
 	if err := s.dropSlot(ctx, replication.AnchorName(s.o.Slot)); err != nil {
 		return err
 	}
-	killpoint.At(killpoint.SlotsDropped)
+	killpoint.KillAt(killpoint.SlotsDropped)
 	if err := p.publish(ctx); err != nil {
 		return err
 	}
@@ -297,7 +297,7 @@ func (p *Plan) provideSlot(ctx context.Context) error {
 		},
 	})
 	s.tooNew = nil
-	killpoint.At(killpoint.SlotCreated)
+	killpoint.KillAt(killpoint.SlotCreated)
 	return err
 }
 

@@ -248,7 +248,7 @@ func (s *session) assessHistory(ctx context.Context, m *movement) (text string, 
 	}
 	var read []snapshot.Published
 	for _, t := range s.topics.outboxes {
-		if s.facts.Anchor.Name != "" && s.o.After.Of(t.String()) == outbox.Keep {
+		if s.facts.Anchor.Name != "" && s.o.After.Of(t.String()) == outbox.AfterKeep {
 			m.unread = append(m.unread, t)
 		} else if s.o.Snapshot.ReadsOutbox(t.String()) {
 			read = append(read, t)

@@ -23,7 +23,7 @@ func (s *session) countSkipped(
 ) (checkpoint.LSN, error) {
 	at := s.Live.Position
 	var changes int64
-	var cursor cut.Cursor
+	var cursor cut.CutCursor
 	for {
 		ev, err := stream.Next(ctx)
 		switch {
@@ -36,7 +36,7 @@ func (s *session) countSkipped(
 			ev.Kind == replication.KindProgress && ev.LSN >= to:
 			return last, nil
 		case ev.Kind == replication.KindBegin:
-			changes, cursor = 0, cut.Begin(ev.Txn, at)
+			changes, cursor = 0, cut.NewCutCursor(ev.Txn, at)
 		case ev.Kind == replication.KindChange && ev.Change.Txn == nil:
 			if ev.Change.LSN > to {
 				return last, nil

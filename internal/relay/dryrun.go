@@ -20,7 +20,7 @@ type DryRun struct {
 	Options Options
 	store   *kafka.Store          // from Facts, for Tables
 	started checkpoint.Checkpoint // from the last call of Tables outside a transaction
-	mapped  *mapping.Book         // likewise
+	mapped  *mapping.Mappings     // likewise
 }
 
 func (d *DryRun) session(ctx context.Context, conn *replication.Conn) *session {

@@ -15,7 +15,7 @@ type Intervals struct {
 	Idle    time.Duration // between two checkpoints that carry no records, on average; 2 s
 	Anchor  time.Duration // position of the anchor slot; 2 s
 
-	CatalogHold pollhold.File // only tests set it
+	CatalogHold pollhold.PollHold // only tests set it
 }
 
 // SpeedupEnv is the environment variable whose value main passes to Speedup. Tests set it: most

@@ -220,7 +220,7 @@ func (l *loop) run(ctx context.Context) error {
 	cancel(errLoopEnded)
 	close(l.deliveries)
 	deliverer.Wait()
-	mayExit := l.stop.cause != nil && !errors.Is(l.stop.cause, catchup.ErrEnded)
+	mayExit := l.stop.cause != nil && !errors.Is(l.stop.cause, catchup.ErrPassEnded)
 	if err == nil || l.stop.cause != nil {
 		l.confirmLast(ctx)
 	}
@@ -279,12 +279,12 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 	drained, pausedUntil, err = l.readEvents(ctx)
 	_, undeliverable := errors.AsType[*router.StopError](err)
 	switch {
-	case errors.Is(err, catchup.ErrEnded), errors.Is(err, capture.ErrBacklogFirst), errors.Is(err, errLookedAhead):
+	case errors.Is(err, catchup.ErrPassEnded), errors.Is(err, capture.ErrBacklogFirst), errors.Is(err, errLookedAhead):
 		// Nobody waits for an exit, and under a quota the last batches may need longer than stop-timeout.
 		l.stop.cause = err
 		l.stopReading()
 	case undeliverable, errors.Is(err, survey.ErrHeld), replication.PublicationTooNew(err),
-		errors.Is(err, replication.ErrStreamed), errors.Is(err, waiting.ErrEvent):
+		errors.Is(err, replication.ErrStreamed), errors.Is(err, waiting.ErrWaiting):
 		// The transactions before the failed change are still delivered.
 		l.stop.cause = err
 		l.beginStop()
@@ -319,7 +319,7 @@ func (l *loop) emitRows(ctx context.Context) error {
 	if added {
 		l.advance(false)
 	}
-	if !errors.Is(err, waiting.ErrEvent) || !l.tables.Rows.PutBack() {
+	if !errors.Is(err, waiting.ErrWaiting) || !l.tables.Rows.PutBack() {
 		return err
 	}
 	if l.current.Tail() {
@@ -426,7 +426,7 @@ func (l *loop) stopReading() {
 func (l *loop) beginStop() {
 	l.stopReading()
 	l.stop.signal, l.stop.deadline = nil, time.After(l.stopTimeout)
-	l.observer.setPhase(phase.Stopping)
+	l.observer.setPhase(phase.PhaseStopping)
 }
 
 // finished reports whether the loop has nothing left to do.
@@ -449,7 +449,7 @@ func (l *loop) reachedTarget() bool {
 
 // backlogWasAll reports whether a backlog has ended the stream, and left nothing to do for another session.
 func (l *loop) backlogWasAll() bool {
-	if l.target == 0 || !errors.Is(l.stop.cause, catchup.ErrEnded) {
+	if l.target == 0 || !errors.Is(l.stop.cause, catchup.ErrPassEnded) {
 		return false
 	}
 	return l.reachedTarget() && !l.marks.HasWork()

@@ -91,11 +91,11 @@ func (b *bench) newLoop() *loop {
 		Tables: all, TableTopic: func(_, table string) string { return table },
 		Messages: func(string) bool { return true }, MessageTopic: "t",
 		Outbox:        []events.Options{{Schema: "public", Table: "events", Topic: "t"}},
-		OnFailedEvent: func(e extras.FailedEvent) error { return waiting.Decide(e) },
+		OnFailedEvent: func(e extras.FailedEvent) error { return waiting.SkipOrWait(e) },
 	}, b)
 	b.check(err)
 	selection := &plan.Selection{
-		Options: plan.Options{Never: !b.snapshots, Readers: 1}, Match: all, HidesKey: capture.HidesKey(lookup.Columns{}, false, nil, nil),
+		PlanOptions: plan.PlanOptions{Never: !b.snapshots, Readers: 1}, Match: all, HidesKey: capture.HidesKey(lookup.Columns{}, false, nil, nil),
 	}
 	tables, err := capture.NewCoordinator(b.t.Context(), b.cp, b.config.slotLSN, capture.Options{
 		Planner: &capture.Planner{Selection: selection}, Hidden: &capture.HiddenColumns{},
@@ -120,7 +120,7 @@ func (b *bench) newLoop() *loop {
 func (b *bench) newMarks() *outbox.Tracker {
 	o := outbox.TrackerOptions{StopTimeout: b.config.stopTimeout, Logger: zerolog.Nop()}
 	if b.marks {
-		o.Policies = outbox.Policies{"public.outbox": outbox.Mark}
+		o.Policies = outbox.AfterPolicies{"public.outbox": outbox.AfterMark}
 		o.Targets = []*outbox.Target{{Table: outbox.Table{OID: outboxOID, EventID: "id"}, Key: []string{"id"}, NoUniqueKey: true}}
 		o.OnProblem, o.OnBlocked = func(string) {}, func(bool) {}
 		o.Primary = func(ctx context.Context, _ ...replication.ConnOption) (*replication.Conn, error) {
@@ -166,7 +166,7 @@ func (b *bench) TryNext() (*replication.Event, error) {
 		return nil, io.ErrUnexpectedEOF
 	}
 	if ev == backlogRead {
-		return nil, catchup.ErrEnded
+		return nil, catchup.ErrPassEnded
 	}
 	return ev, nil
 }

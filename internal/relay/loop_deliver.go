@@ -247,7 +247,7 @@ func (l *loop) handleCommitted() error {
 	l.marks.Delivered(l.committed)
 	l.deliveredAt = time.Now()
 	l.confirm()
-	killpoint.At(killpoint.Confirmed)
+	killpoint.KillAt(killpoint.Confirmed)
 	l.observer.addDelivered(b)
 	l.checkRetriedEvent()
 	b.Reset()

@@ -30,7 +30,7 @@ const (
 type openTxn struct {
 	open    bool
 	skipAll bool // it was delivered before the restart
-	cursor  cut.Cursor
+	cursor  cut.CutCursor
 	// postponed is a BEGIN that waits for snapshot rows or a standby, the first event after a staleResend, or nil.
 	postponed *replication.Event
 }
@@ -135,7 +135,7 @@ func (l *loop) handleBegin(txn *replication.Transaction) error {
 	}
 	l.txn.open = true
 	l.txn.skipAll = l.pos.HasTransaction(txn.CommitLSN)
-	l.txn.cursor = cut.Begin(txn, l.pos)
+	l.txn.cursor = cut.NewCutCursor(txn, l.pos)
 	if l.txn.cursor.ByCount() {
 		l.log.Warn().Stringer("position", l.pos).Msg("the checkpoint has only the number of delivered changes of a " +
 			"large transaction; continuing after that many, and checking its tables")

@@ -306,7 +306,7 @@ func (s *script) endDelivery(err error) {
 }
 
 func formatExit(err error) string {
-	if event, ok := errors.AsType[*waiting.Error](err); ok {
+	if event, ok := errors.AsType[*waiting.WaitError](err); ok {
 		return "an event waits: " + event.Reason
 	}
 	if stop, ok := errors.AsType[*router.StopError](err); ok {

@@ -80,7 +80,7 @@ func (r *Relay) recoverSlot(ctx context.Context, o recovery.Options, here checkp
 	if m.dsn != r.o.DSN { // a reload has changed it
 		m.Seen = checkpoint.Source{}
 	}
-	r.status.setPhase(phase.CreatingSlot)
+	r.status.setPhase(phase.PhaseCreatingSlot)
 	plan, err := recovery.Prepare(ctx, recovery.RecoverOptions{Options: o, Starter: Starter{r.o}, Unattended: &m.Unattended})
 	if err != nil {
 		return err

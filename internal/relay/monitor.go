@@ -39,7 +39,7 @@ type monitor struct {
 	horizons  horizonFinder
 	reread    rereadWatch
 	tables    tableSync
-	gate      quiet.Gate
+	gate      quiet.QuietGate
 	poller    *capture.CatalogWatcher
 	sender    *ownership.Sender
 	isrShort  func() int64
@@ -163,7 +163,7 @@ func (m *monitor) round(sessionCtx context.Context, catalog bool) error {
 		u.MarkEarly()
 	}
 	if catalog {
-		if u.Updated, err = evidence.Updated(ctx, primaryConn, m.tables.unmarkedOutboxes()); err != nil {
+		if u.Updated, err = evidence.UpdatedTables(ctx, primaryConn, m.tables.unmarkedOutboxes()); err != nil {
 			return err
 		}
 	}
@@ -299,7 +299,7 @@ type monitorConns struct {
 func (c *monitorConns) toSource(ctx context.Context) (_ *replication.Conn, err error) {
 	if c.sourceConn == nil {
 		if c.sourceConn, err = c.open(ctx); err == nil {
-			relist.Enable(c.sourceConn)
+			relist.EnableRelist(c.sourceConn)
 		}
 	}
 	return c.sourceConn, err

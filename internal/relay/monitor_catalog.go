@@ -81,17 +81,17 @@ type tableSync struct {
 	input      survey.Input
 	state      *capture.State
 	outboxes   map[uint32]string // entries by OID
-	after      outbox.Policies
+	after      outbox.AfterPolicies
 	subscribed subscription
 	managed    bool
 	startPlan  replication.Plan
 	blocked    map[string]error // the session's
 
-	identities       *identity.Setter
+	identities       *identity.IdentitySetter
 	identityWarnings []string // from the last survey
 	last             *survey.Result
 
-	series   *series.Tables
+	series   *series.TableSeries
 	existing map[string]bool // the names of all tables in last
 }
 
@@ -136,7 +136,7 @@ func (t *tableSync) plan(ctx context.Context, v *survey.Result) (replication.Pla
 // unmarkedOutboxes lists the outboxes whose rows the connector does not update.
 func (t *tableSync) unmarkedOutboxes() (oids []uint32) {
 	for oid, entry := range t.outboxes {
-		if t.after.Of(entry) != outbox.Mark {
+		if t.after.Of(entry) != outbox.AfterMark {
 			oids = append(oids, oid)
 		}
 	}

@@ -25,7 +25,7 @@ import (
 // Offline returns the status of a connector that is not running: where it would resume, and how much WAL its slots
 // retain. It only reads from Kafka and the database. Errors and anomalies are listed in Problems.
 func Offline(ctx context.Context, o connector.Spec) Status {
-	s := Status{Name: o.Router.Name, Phase: phase.Stopped, Slot: o.Slot}
+	s := Status{Name: o.Router.Name, Phase: phase.PhaseStopped, Slot: o.Slot}
 	var list []problem.Problem
 	cp, found, err := peekCheckpoint(ctx, o)
 	switch {

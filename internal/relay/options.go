@@ -70,7 +70,7 @@ type Options struct {
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer
-	Series     *series.Tables // learns which tables are gone; may be nil
+	Series     *series.TableSeries // learns which tables are gone; may be nil
 }
 
 // Survey returns the options for a survey of the configured tables.

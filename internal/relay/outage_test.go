@@ -19,18 +19,18 @@ func TestAnOutageIsTimedFromItsBeginning(t *testing.T) {
 		}
 		return b.current().Since
 	}
-	began := after(phase.Streaming, phase.Retrying)
-	if since := after(phase.Connecting, phase.Fencing, phase.Retrying); !since.Equal(began) {
+	began := after(phase.PhaseStreaming, phase.PhaseRetrying)
+	if since := after(phase.PhaseConnecting, phase.PhaseFencing, phase.PhaseRetrying); !since.Equal(began) {
 		t.Errorf("another attempt moved the beginning from %s to %s", began, since)
 	}
-	stalled := after(phase.Streaming).Add(-time.Minute)
+	stalled := after(phase.PhaseStreaming).Add(-time.Minute)
 	b.setDelivering(stalled)
 	b.setDelivering(time.Time{})
-	if since := after(phase.Retrying, phase.Streaming, phase.Retrying); !since.Equal(stalled) {
+	if since := after(phase.PhaseRetrying, phase.PhaseStreaming, phase.PhaseRetrying); !since.Equal(stalled) {
 		t.Errorf("it began at %s, but the delivery stalled at %s", since, stalled)
 	}
 	b.addDelivered(new(router.Batch))
-	if since := after(phase.Streaming, phase.Retrying); since.Before(began) {
+	if since := after(phase.PhaseStreaming, phase.PhaseRetrying); since.Before(began) {
 		t.Errorf("the next outage began at %s", since)
 	}
 }

@@ -36,7 +36,7 @@ type services struct {
 	tables       *capture.State
 	anchor       *anchor.Keeper
 	pending      *outbox.Pending
-	catchUp      *catchup.Reader
+	catchUp      *catchup.CatchUp
 	status       *statusBoard
 	kafkaMetrics *kafka.Metrics
 	sizer        *batchSizer
@@ -58,7 +58,7 @@ type startMemory struct {
 	streamingPause    streamingPause
 	slot              slotMemory
 	skips             waiting.Skips
-	acls              waiting.ACLs
+	acls              waiting.ACLFinder
 	mappings          outboxMappings
 	rivals            ownership.Running
 	// restartMove holds the slot after a backlog, while the next session inspects the tables.
@@ -85,7 +85,7 @@ func New(o Options) *Relay {
 		status:       status,
 		kafkaMetrics: kafka.NewMetrics(o.Registerer),
 		memory:       &startMemory{},
-		catchUp:      catchup.New(o.CatchUpReaders, o.Logger),
+		catchUp:      catchup.NewCatchUp(o.CatchUpReaders, o.Logger),
 		writeDenied:  &atomic.Bool{},
 		sizer: &batchSizer{
 			configured: o.Limits, timeout: o.Producer.TransactionTimeout, throttled: status.kafka.Throttled,
@@ -125,7 +125,7 @@ func (r *Relay) Run(ctx context.Context) error {
 			s := &session{services: r.services, o: r.o, log: r.o.Logger}
 			err := s.run(ctx)
 			r.pending.SessionEnded(err)
-			if errors.Is(err, catchup.ErrEnded) && ctx.Err() == nil {
+			if errors.Is(err, catchup.ErrPassEnded) && ctx.Err() == nil {
 				r.status.backlogRead(time.Now())
 			}
 			r.memory.restartMove.Wait() // the session may have failed before it has waited

@@ -72,13 +72,13 @@ type resources struct {
 	router    *router.Router
 	keyLookup *lookup.Keys
 
-	placements *placement.Book // of router
+	placements *placement.Placements // of router
 }
 
 // run performs the start sequence and then streams.
 func (s *session) run(ctx context.Context) (err error) {
 	defer s.close(ctx)
-	s.status.setPhase(phase.Connecting)
+	s.status.setPhase(phase.PhaseConnecting)
 	if s.o.Rewind != nil && !s.memory.rewound {
 		if err := s.o.Rewind(ctx); err != nil {
 			return err
@@ -169,7 +169,7 @@ func (s *session) closeStream(ctx context.Context) {
 
 // fence shuts out older instances. Only the holder of the slot may call it.
 func (s *session) fence(ctx context.Context) (err error) {
-	s.status.setPhase(phase.Fencing)
+	s.status.setPhase(phase.PhaseFencing)
 	o := s.o.Producer
 	o.OnUnchecked = s.reportUnchecked
 	s.producer, err = kafka.NewProducer(o, s.catalog, s.kafkaMetrics)
@@ -188,7 +188,7 @@ func (s *session) fence(ctx context.Context) (err error) {
 
 // resume returns the checkpoint to stream from. If there is none, it writes the first one.
 func (s *session) resume(ctx context.Context) (cp checkpoint.Checkpoint, err error) {
-	s.status.setPhase(phase.Loading)
+	s.status.setPhase(phase.PhaseLoading)
 	found, err := s.loadCheckpoint(ctx)
 	if err != nil {
 		return cp, err

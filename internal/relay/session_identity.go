@@ -12,12 +12,12 @@ import (
 // identityBudget is how long a catalog poll spends on ALTER TABLE.
 const identityBudget = 2 * time.Second
 
-func (o Options) identitySetter() *identity.Setter {
+func (o Options) identitySetter() *identity.IdentitySetter {
 	var existing string
 	if o.Existing {
 		existing = o.Publications.Publication
 	}
-	return &identity.Setter{
+	return &identity.IdentitySetter{
 		Identities: o.Identities, Primary: o.ConnectPrimary, Logger: o.Logger, Existing: existing,
 		Captured: func(schema, table string) bool {
 			return o.Publications.Match(schema, table) || glob.Any(o.Publications.Outbox, schema+"."+table)
@@ -39,7 +39,7 @@ func (s *session) setIdentities(ctx context.Context) error {
 }
 
 // previewIdentities returns what a start would do about source.replica-identity, and the tables that it would alter.
-func (s *session) previewIdentities(ctx context.Context) ([]identity.Change, map[uint32]bool, error) {
+func (s *session) previewIdentities(ctx context.Context) ([]identity.IdentityChange, map[uint32]bool, error) {
 	changes, err := s.o.identitySetter().Due(ctx, s.conn)
 	altered := map[uint32]bool{}
 	for _, c := range changes {

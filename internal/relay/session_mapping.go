@@ -18,19 +18,19 @@ import (
 
 // outboxMappings holds the mappings of the latest session.
 type outboxMappings struct {
-	book atomic.Pointer[mapping.Book] // the count of pending rows reads it too
+	book atomic.Pointer[mapping.Mappings] // the count of pending rows reads it too
 	from *checkpoint.Bindings
 	conn *replication.Conn // identifies the session
 }
 
-func (m *outboxMappings) latest() *mapping.Book { return m.book.Load().Copy() }
+func (m *outboxMappings) latest() *mapping.Mappings { return m.book.Load().Copy() }
 
 // mappings returns the outbox mappings of the checkpoint that the session has read last.
-func (s *session) mappings() *mapping.Book {
+func (s *session) mappings() *mapping.Mappings {
 	m, stored := &s.memory.mappings, s.facts.Checkpoint.Bindings
 	if m.book.Load() == nil || m.conn != s.conn || m.from != stored {
 		m.conn, m.from = s.conn, stored
-		m.book.Store(mapping.NewBook(stored))
+		m.book.Store(mapping.NewMappings(stored))
 	}
 	return m.book.Load()
 }
@@ -42,7 +42,7 @@ func (s *session) mapOutboxes(ctx context.Context) error {
 		return nil
 	}
 	oids := slices.Collect(maps.Keys(s.outboxes))
-	defer pertable.Together(s.conn, oids)()
+	defer pertable.ReadTogether(s.conn, oids)()
 	described, err := replication.Describe(ctx, s.conn, oids)
 	if err != nil {
 		return err

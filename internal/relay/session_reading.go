@@ -24,10 +24,10 @@ func (s *session) chooseReading(o *replication.StreamOptions) {
 		Stream: s.stream, Slot: o.Slot, Publications: o.Publications, Tables: len(s.plan.All) + len(s.plan.Insert),
 		Config: s.o.WalsenderConfig, Server: s.conn, Streams: o.SpoolLimit > 0,
 		Wanted: func() bool {
-			return status.current().Phase == phase.Streaming && readsAllowPass(tables.Snapshot(), outboxes)
+			return status.current().Phase == phase.PhaseStreaming && readsAllowPass(tables.Snapshot(), outboxes)
 		},
 		ReadsWait: func() bool { // they are unknown during a start
-			return status.current().Phase != phase.Streaming || hasUnfinished(tables.Snapshot())
+			return status.current().Phase != phase.PhaseStreaming || hasUnfinished(tables.Snapshot())
 		},
 	})
 }

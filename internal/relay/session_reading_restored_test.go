@@ -12,7 +12,7 @@ import (
 func TestARestoredServerIsComparedThroughAPlainStream(t *testing.T) {
 	for _, restored := range []bool{false, true} {
 		s := &session{restored: restored}
-		s.memory, s.catchUp, s.o.SpoolLimit = &startMemory{}, catchup.New(1, zerolog.Nop()), 1<<20
+		s.memory, s.catchUp, s.o.SpoolLimit = &startMemory{}, catchup.NewCatchUp(1, zerolog.Nop()), 1<<20
 		var o replication.StreamOptions
 		s.chooseReading(&o)
 		if plain := o.Backlog == nil && o.SpoolLimit == 0; plain != restored {

@@ -142,11 +142,11 @@ func (s *session) createRouter(ctx context.Context) error {
 	o.OnSequenceFault = s.reportSequenceFault
 	o.OnOversize, o.OthersWrite = s.topics().recheckLimit(ctx), s.othersWrite()
 	o.OnFailedEvent, o.HoldEvent = s.decideFailedEvent(ctx), s.o.HoldEvent(s.catalog, s.sender.Hold)
-	stream := &routing.Stream{Source: s.stream, Slot: s.o.Slot, Logger: s.log}
+	stream := &routing.RouterStream{Source: s.stream, Slot: s.o.Slot, Logger: s.log}
 	for _, a := range s.tables.SetAside.List() {
 		stream.SetAside = append(stream.SetAside, a.Table)
 	}
-	r, err := routing.New(ctx, in, stream)
+	r, err := routing.NewRouter(ctx, in, stream)
 	s.router, s.keyLookup, s.outboxes, s.placements = r.Router, r.Keys, r.Outboxes, r.Placements
 	maps.DeleteFunc(s.outboxes, s.surveyor.Unfinished().Has) // the router shares this map
 	if checkpoint.IsRefusal(err) {                           // DDL may have changed a hidden column since the survey

@@ -20,7 +20,7 @@ func (s *session) ensureSlot(ctx context.Context) error {
 	if s.facts.SlotFound {
 		return nil
 	}
-	s.status.setPhase(phase.CreatingSlot)
+	s.status.setPhase(phase.PhaseCreatingSlot)
 	if s.facts.Managed {
 		if err := s.applyPlan(ctx); err != nil {
 			return err
@@ -120,7 +120,7 @@ func (s *session) acquireSlot(ctx context.Context) error {
 		if !errors.Is(err, replication.ErrSlotActive) {
 			return err
 		}
-		s.status.setPhase(phase.Standby)
+		s.status.setPhase(phase.PhaseStandby)
 		if f := &s.facts; f.Checkpoint.Source == f.Database.Source() && f.Slot.ConfirmedFlush <= f.Checkpoint.Position.LSN {
 			s.memory.slot.sawSlot(s.o.DSN, f.Checkpoint.Source)
 		}

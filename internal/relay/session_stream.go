@@ -95,7 +95,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	l.confirm()
 	s.status.setPosition(cp.Position)
 	s.status.recovered()
-	s.status.setPhase(phase.Streaming)
+	s.status.setPhase(phase.PhaseStreaming)
 	s.log.Info().Stringer("lsn", cp.Position.LSN).Stringer("position", cp.Position).Msg(logmsg.Streaming)
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -204,7 +204,7 @@ func (s *session) newMonitor(
 	return &monitor{
 		slot: s.o.Slot, intervals: s.o.Intervals, conns: conns, poller: poller,
 		horizons: newHorizonFinder(publications), isrShort: s.catalog.ISRShort, status: s.status, inbox: in, log: s.log,
-		gate: quiet.Gate{Logger: s.log}, sender: s.sender, reread: rereadWatch{onStandby: s.facts.Database.InRecovery},
+		gate: quiet.QuietGate{Logger: s.log}, sender: s.sender, reread: rereadWatch{onStandby: s.facts.Database.InRecovery},
 		tables: tableSync{
 			surveyor: s.surveyor, input: s.surveyInput(), state: s.tables, outboxes: s.outboxes, series: s.o.Series,
 			subscribed: s.subscribed, managed: !s.o.Existing, startPlan: s.plan, identities: s.o.identitySetter(),

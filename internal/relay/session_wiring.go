@@ -40,7 +40,7 @@ func (s *session) planner() *capture.Planner {
 	}
 	return &capture.Planner{
 		Selection: &plan.Selection{
-			Options: s.o.Snapshot, Match: s.o.Router.Tables, Keys: s.o.Router.Keys, Filters: s.o.Publications.Rows,
+			PlanOptions: s.o.Snapshot, Match: s.o.Router.Tables, Keys: s.o.Router.Keys, Filters: s.o.Publications.Rows,
 			Outboxes: s.o.Publications.Outbox, Entries: s.outboxes, SetAside: s.tables.SetAside.OIDs, Waited: waited,
 			HidesKey: capture.HidesKey(s.columns, s.o.Existing, s.facts.Checkpoint.Trees, s.surveyor.Lineage().StandsAlone),
 			Lineage:  s.surveyor.Lineage(),
@@ -105,13 +105,13 @@ func (s *session) tableTopics() func(schema, table string) checkpoint.Topic {
 	}
 }
 
-func (s *session) routingInput() routing.Input {
+func (s *session) routingInput() routing.RouterInput {
 	o := s.o.Router
 	o.Database = s.facts.Database.Name
 	if s.columns.Options != nil {
 		o.Columns = s.columns.Options
 	}
-	return routing.Input{
+	return routing.RouterInput{
 		Options: o, Topics: s.catalog, Lookup: s.lookup, Checkpoint: s.facts.Checkpoint, Lineage: s.surveyor.Lineage(),
 		Mappings: s.mappings(),
 	}
@@ -121,10 +121,10 @@ func (s *session) routingInput() routing.Input {
 func (s *session) trialRouters() func() (*router.Router, error) {
 	in, outboxes := s.routingInput(), s.outboxes
 	if s.o.EventsWait {
-		in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.Decide(e) }
+		in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.SkipOrWait(e) }
 	}
 	return func() (*router.Router, error) {
-		r, err := routing.NewStatic(in)
+		r, err := routing.NewStaticRouter(in)
 		if err != nil {
 			return nil, err
 		}

@@ -50,7 +50,7 @@ func (s *beginningSim) rowOf(e *outboxEvent) []string {
 }
 
 // mapOutbox is session.mapOutboxes.
-func (s *beginningSim) mapOutbox(options router.Options, book *mapping.Book, cp checkpoint.Checkpoint) {
+func (s *beginningSim) mapOutbox(options router.Options, book *mapping.Mappings, cp checkpoint.Checkpoint) {
 	trial, err := router.NewRouter(options, s.topics)
 	s.must(err)
 	_, err = trial.OutboxUses(s.outbox())

@@ -22,7 +22,7 @@ import (
 // restart kills the process, and starts another.
 func (s *beginningSim) restart() {
 	s.endSession()
-	s.waits = waiting.NewBoard(nil, s.logger())
+	s.waits = waiting.NewWaitBoard(nil, s.logger())
 	s.begin(capture.NewState(nil, zerolog.Nop()))
 }
 
@@ -54,7 +54,7 @@ func (s *beginningSim) begin(state *capture.State) {
 	tables.Start(backlogReaders{s.newReaders(orderReader), s}, cp.Position.LSN)
 	marks, err := outbox.NewTracker(ctx, cp, outbox.TrackerOptions{Logger: log})
 	s.must(err)
-	late, err := undelivered.NewSender(cp, undelivered.SenderOptions{Options: options, Board: undelivered.NewBoard(nil)})
+	late, err := undelivered.NewSender(cp, undelivered.SenderOptions{Options: options, Board: undelivered.NewLedgerBoard(nil)})
 	s.must(err)
 	s.loop = newLoop(loopParts{
 		standbys: withoutStandbys(),
@@ -74,7 +74,7 @@ func (s *beginningSim) begin(state *capture.State) {
 }
 
 // outboxOptions has dead-letter.events: wait.
-func (s *beginningSim) outboxOptions(book *mapping.Book) router.Options {
+func (s *beginningSim) outboxOptions(book *mapping.Mappings) router.Options {
 	o := s.routerOptions()
 	if s.listed {
 		o.Outbox = []events.Options{{
@@ -95,7 +95,7 @@ func (s *beginningSim) outboxPlanner(state *capture.State) *capture.Planner {
 	if s.listed {
 		selection.Outboxes = []string{"s.a"}
 	}
-	p.Scripted, p.Mappings = beginningCatalog{simCatalog{s.db, selection}, s}, mapping.NewBook(s.load().Bindings)
+	p.Scripted, p.Mappings = beginningCatalog{simCatalog{s.db, selection}, s}, mapping.NewMappings(s.load().Bindings)
 	p.ScriptedBacklog = func(t snapshot.Table) capture.Backlog {
 		t.Identity = t.Key
 		return capture.Backlog{Table: t, Settled: s.r.IntN(2) == 0, Empty: len(s.events) == 0}

@@ -52,7 +52,7 @@ type beginningSim struct {
 
 	topics *eventTopics
 	skips  storedSkips
-	waits  *waiting.Board // of the process
+	waits  *waiting.WaitBoard // of the process
 }
 
 type outboxEvent struct {
@@ -222,7 +222,7 @@ func (s *beginningSim) settle(d time.Duration) {
 		return
 	}
 	s.logf("the session ends: %v", s.err)
-	switch event, waits := errors.AsType[*waiting.Error](s.err); {
+	switch event, waits := errors.AsType[*waiting.WaitError](s.err); {
 	case waits:
 		s.reportWait(event)
 	case errors.Is(s.err, errLookedAhead):

@@ -77,7 +77,7 @@ func (s *sim) topicOf(table string) string {
 
 func (s *sim) selection(state *capture.State) *plan.Selection {
 	selection := &plan.Selection{
-		Options: plan.Options{Readers: 1, Rows: 3, Bytes: 1 << 20}, Match: s.routerOptions().Tables,
+		PlanOptions: plan.PlanOptions{Readers: 1, Rows: 3, Bytes: 1 << 20}, Match: s.routerOptions().Tables,
 		HidesKey: capture.HidesKey(lookup.Columns{}, false, nil, nil), SetAside: state.SetAside.OIDs,
 	}
 	selection.RereadLimit = s.options.rereadLimit

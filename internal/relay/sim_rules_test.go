@@ -274,7 +274,7 @@ func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 		if !s.did["dismiss "+t.id] {
 			continue
 		}
-		state, err := auditstate.ParseState(member.Audit)
+		state, err := auditstate.ParseAuditState(member.Audit)
 		s.must(err)
 		if state.Kept.After(s.keptSince[name]) {
 			s.keptSince[name] = state.Kept

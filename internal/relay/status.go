@@ -57,7 +57,7 @@ type Status struct {
 	// Pending has the outbox tables whose rows are marked or deleted, under the same name as with polling.
 	Pending []outbox.Count `json:"tables,omitempty"`
 	// WaitingEvent is the event that cannot be delivered, or nil.
-	WaitingEvent *waiting.Status `json:"waiting_event,omitempty"`
+	WaitingEvent *waiting.WaitingEvent `json:"waiting_event,omitempty"`
 	// WaitingFor lists the transactions that slot creation, a horizon or a snapshot waits for, and other long steps.
 	WaitingFor []string `json:"waiting_for,omitempty"`
 	// SetAside lists the selected tables that are not captured for now. They make the connector unready only if
@@ -83,7 +83,7 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 		s.hideValues(now)
 	}
 	s.Describe(r.o.WithRisks(list), now)
-	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == phase.Streaming {
+	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == phase.PhaseStreaming {
 		p := problem.Problem{Code: problem.Refused, Text: refusal.What, Advice: problem.Advice{Remedy: refusal.Remedy}}
 		p.Message = advise.Message(refusal)
 		p.Message.Runbook = "walrelaytablessetaside"
@@ -99,13 +99,13 @@ func (s *Status) hideValues(now time.Time) {
 		s.Audit[i].HideValues(now)
 	}
 	for i := range s.SetAside {
-		s.SetAside[i].Reason = rowvalue.HideKnown(s.SetAside[i].Reason)
+		s.SetAside[i].Reason = rowvalue.HideKnownValues(s.SetAside[i].Reason)
 	}
 	if s.Snapshot != nil {
 		s.Snapshot = new(*s.Snapshot) // it is shared
 		s.Snapshot.Tables = maps.Clone(s.Snapshot.Tables)
 		for name, t := range s.Snapshot.Tables {
-			t.Stall = rowvalue.HideKnown(t.Stall)
+			t.Stall = rowvalue.HideKnownValues(t.Stall)
 			s.Snapshot.Tables[name] = t
 		}
 	}
@@ -129,7 +129,7 @@ func (s *Status) Describe(list []problem.Problem, now time.Time) {
 // Ready returns the instance's role, and an error if it is not fulfilling that role.
 func (r *Relay) Ready() (role string, err error) {
 	p := r.status.readinessPhase(time.Now())
-	return phase.Role(p), phase.Ready(p, r.Status().Unready())
+	return phase.RoleOf(p), phase.Ready(p, r.Status().Unready())
 }
 
 // Healthy returns an error if the process cannot recover without a restart.
@@ -137,7 +137,7 @@ func (r *Relay) Healthy() error { return r.status.supervisor.Healthy() }
 
 // metrics are the relay's own. Packages kafka and capture have those of records and tables.
 type metrics struct {
-	state       *phase.Gauge
+	state       *phase.PhaseGauge
 	position    prometheus.Gauge
 	confirmed   prometheus.Gauge
 	buffer      prometheus.Gauge
@@ -153,7 +153,7 @@ func newMetrics(reg prometheus.Registerer, lag func() (seconds, catchUp float64)
 		return prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
 	m := &metrics{
-		state:       phase.NewGauge(reg, phase.WAL()),
+		state:       phase.NewPhaseGauge(reg, phase.WALPhases()),
 		position:    gauge("walrelay_checkpoint_position", "LSN of the newest committed checkpoint, as a number."),
 		confirmed:   gauge("walrelay_confirmed_position", "LSN confirmed to PostgreSQL, as a number."),
 		buffer:      gauge("walrelay_buffer_bytes", "Bytes read from PostgreSQL and not yet committed in Kafka."),

@@ -33,8 +33,8 @@ type statusBoard struct {
 	kafka         kafka.Trouble
 	supervisor    *connector.Supervisor
 	connected     phase.Connections
-	event         *waiting.Board
-	deadEvents    *undelivered.Board
+	event         *waiting.WaitBoard
+	deadEvents    *undelivered.LedgerBoard
 	events        atomic.Pointer[kafka.EventTopics]  // of the latest session, or nil
 	stream        atomic.Pointer[replication.Stream] // the one that holds the slot, or nil
 	rereadAt      atomic.Uint64                      // see rereadWatch
@@ -67,15 +67,15 @@ type statusBoard struct {
 }
 
 func newStatusBoard(reg prometheus.Registerer, log zerolog.Logger) *statusBoard {
-	b := &statusBoard{log: log, status: Status{Phase: phase.Starting, Since: time.Now()}, sampledAt: time.Now()}
+	b := &statusBoard{log: log, status: Status{Phase: phase.PhaseStarting, Since: time.Now()}, sampledAt: time.Now()}
 	b.metrics = newMetrics(reg, func() (float64, float64) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		seconds, catchUp := b.lagNow(time.Now())
 		return seconds, float64(catchUp)
 	})
-	b.supervisor, b.event = connector.NewSupervisor(reg, log), waiting.NewBoard(reg, log)
-	b.deadEvents = undelivered.NewBoard(reg)
+	b.supervisor, b.event = connector.NewSupervisor(reg, log), waiting.NewWaitBoard(reg, log)
+	b.deadEvents = undelivered.NewLedgerBoard(reg)
 	b.connected.Register(reg, &b.stall)
 	return b
 }
@@ -129,9 +129,9 @@ func (b *statusBoard) problems() []problem.Problem {
 // A standby instance has no lag, because another instance delivers. b.mu must be held.
 func (b *statusBoard) lagNow(now time.Time) (seconds float64, catchUp Seconds) {
 	switch {
-	case b.sampled || b.status.Phase == phase.Stopped:
+	case b.sampled || b.status.Phase == phase.PhaseStopped:
 		return b.status.LagSeconds, b.status.CatchUp
-	case b.status.Phase == phase.Standby:
+	case b.status.Phase == phase.PhaseStandby:
 		return 0, 0
 	}
 	return b.status.LagSeconds + now.Sub(b.sampledAt).Seconds(), Seconds(math.Inf(1))
@@ -147,26 +147,26 @@ func (b *statusBoard) recovered() {
 func (b *statusBoard) setPhase(p phase.Phase) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p == phase.Standby || b.status.Phase == phase.Standby { // the lag belongs to the other instance
+	if p == phase.PhaseStandby || b.status.Phase == phase.PhaseStandby { // the lag belongs to the other instance
 		b.metrics.lagBytes.Set(0)
 		b.status.LagBytes, b.status.LagSeconds, b.sampledAt = 0, 0, time.Now()
 	}
-	if !starting(p) || p == phase.Retrying {
+	if !starting(p) || p == phase.PhaseRetrying {
 		b.resumeBy = time.Time{}
 	}
 	if starting(p) && !starting(b.status.Phase) {
 		b.startingSince = time.Now()
 	}
-	b.status.Phase, b.status.Since = p, phase.Since(b.status.Phase, p, b.status.Since, time.Now())
-	if p == phase.Standby {
+	b.status.Phase, b.status.Since = p, phase.PhaseSince(b.status.Phase, p, b.status.Since, time.Now())
+	if p == phase.PhaseStandby {
 		b.deadEvents.Set(nil) // the leader shows them
 		b.undelivered = time.Time{}
 	}
-	if phase.Outage(p) && !b.undelivered.IsZero() { // the outage began before the session gave up
+	if phase.IsOutage(p) && !b.undelivered.IsZero() { // the outage began before the session gave up
 		b.status.Since = b.undelivered
 	}
 	b.metrics.state.Set(p)
-	b.sampled = b.sampled && (p == phase.Streaming || p == phase.Stopping)
+	b.sampled = b.sampled && (p == phase.PhaseStreaming || p == phase.PhaseStopping)
 }
 
 // setProblem records a failure. The zero value clears it.

@@ -28,7 +28,7 @@ func showsAda(t *testing.T, s Status) bool {
 }
 
 func TestProblemsShowValuesOnlyBehindAToken(t *testing.T) {
-	event := &waiting.Error{FailedEvent: extras.FailedEvent{Outbox: "t", ID: "ada", Detail: `topic name "ada lovelace"`}}
+	event := &waiting.WaitError{FailedEvent: extras.FailedEvent{Outbox: "t", ID: "ada", Detail: `topic name "ada lovelace"`}}
 	for _, hide := range []bool{false, true} {
 		r := New(Options{Spec: connector.Spec{HideValues: hide}})
 		r.status.event.Set(event, replication.WAL{}, time.Now())

@@ -29,7 +29,7 @@ type kafkaTopics struct {
 	events  *kafka.EventTopics
 	entryOf func(*replication.Change) *outbox.Options
 	router  *router.Router // nil early in a start
-	acls    *waiting.ACLs
+	acls    *waiting.ACLFinder
 	store   *kafka.Store
 	spec    kafka.TopicSpec
 	written map[string]int32 // partition counts of the topics in the checkpoint

@@ -42,7 +42,7 @@ func (s *session) questions(ctx context.Context, state outbox.CopyState) *outbox
 
 // hasUnstoredQuestion reports whether the loop stops at a possible copy, and must store that before anybody sees it.
 func (l *loop) hasUnstoredQuestion() bool {
-	event, waits := errors.AsType[*waiting.Error](l.stop.cause)
+	event, waits := errors.AsType[*waiting.WaitError](l.stop.cause)
 	return waits && waiting.IsCopy(event.Reason) && l.tables.HasUnstoredMembers()
 }
 
@@ -51,9 +51,9 @@ func (s *session) reportWaitingEvent(ctx context.Context, err error) error {
 	if s.o.EventsWait {
 		s.memory.acls.SessionEnded(err)
 	} else {
-		s.memory.acls = waiting.ACLs{}
+		s.memory.acls = waiting.ACLFinder{}
 	}
-	event, ok := errors.AsType[*waiting.Error](err)
+	event, ok := errors.AsType[*waiting.WaitError](err)
 	if !ok {
 		return err
 	}
@@ -67,14 +67,14 @@ func (s *session) reportWaitingEvent(ctx context.Context, err error) error {
 		s.log.Warn().Err(walErr).Msg("cannot measure the WAL that the waiting event retains")
 	}
 	s.status.event.Set(event, wal, time.Now())
-	s.status.setPhase(phase.Retrying)
+	s.status.setPhase(phase.PhaseRetrying)
 	return err
 }
 
 // waitingEvent returns the event that waits, or nil. Instances take turns at it, so only one that keeps standing by
 // leaves it to the leader. b.mu must be held.
-func (b *statusBoard) waitingEvent(now time.Time) *waiting.Status {
-	if b.status.Phase == phase.Standby && now.Sub(b.status.Since) > phase.WaitRepeat {
+func (b *statusBoard) waitingEvent(now time.Time) *waiting.WaitingEvent {
+	if b.status.Phase == phase.PhaseStandby && now.Sub(b.status.Since) > phase.WaitRepeat {
 		b.event.Clear()
 	}
 	return b.event.Status()
@@ -82,13 +82,13 @@ func (b *statusBoard) waitingEvent(now time.Time) *waiting.Status {
 
 // retriedEvent is the event at which an earlier session has ended.
 type retriedEvent struct {
-	event    *waiting.Error // nil if there is none, or once it has passed
+	event    *waiting.WaitError // nil if there is none, or once it has passed
 	onPassed func()
 	// For an existing row: the rows of its table that were sent before this session, and with the last checkpoint.
 	rowsBefore, rows int64
 }
 
-func newRetriedEvent(board *waiting.Board, cp checkpoint.Checkpoint) retriedEvent {
+func newRetriedEvent(board *waiting.WaitBoard, cp checkpoint.Checkpoint) retriedEvent {
 	r := retriedEvent{event: board.Event(), onPassed: board.Clear}
 	if r.event != nil {
 		r.rowsBefore = cp.Tables[r.event.Table].Rows
@@ -105,7 +105,7 @@ func (r *retriedEvent) sending(cp *checkpoint.Checkpoint) {
 // checkRetriedEvent ends the wait once Kafka has what follows the event.
 func (l *loop) checkRetriedEvent() {
 	r := &l.retried
-	if r.event == nil || errors.Is(l.stop.cause, waiting.ErrEvent) {
+	if r.event == nil || errors.Is(l.stop.cause, waiting.ErrWaiting) {
 		return
 	}
 	passed := uint64(l.committed.LSN) > r.event.Commit

@@ -59,7 +59,7 @@ func (b *statusBoard) addStandbyWait(xid checkpoint.XID, now time.Time) {
 
 // starting reports whether p is a step towards streaming. Slot creation is left out: it reports what it waits for.
 func starting(p phase.Phase) bool {
-	return p == phase.Connecting || p == phase.Fencing || p == phase.Loading || p == phase.Retrying
+	return p == phase.PhaseConnecting || p == phase.PhaseFencing || p == phase.PhaseLoading || p == phase.PhaseRetrying
 }
 
 // backlogRead records that a session has ended as planned after a backlog. The instance keeps its role while it moves
@@ -75,7 +75,7 @@ func (b *statusBoard) readinessPhase(now time.Time) phase.Phase {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now.Before(b.resumeBy) {
-		return phase.Streaming
+		return phase.PhaseStreaming
 	}
 	return b.status.Phase
 }
@@ -107,12 +107,12 @@ func (b *statusBoard) currentWait(now time.Time) phase.Wait {
 		return phase.Wait{}
 	}
 	w := phase.Wait{Code: problem.Waiting, Message: logmsg.StartWaits, Since: b.startingSince}
-	if len(b.failure) > 0 && (p == phase.Retrying || p == phase.Connecting) { // why the last session ended
+	if len(b.failure) > 0 && (p == phase.PhaseRetrying || p == phase.PhaseConnecting) { // why the last session ended
 		w.Code, w.Cause = b.failure[0].Code, b.failure[0].String()
 		return w
 	}
 	w.Cause = cmp.Or(strings.Join(b.status.WaitingFor, ", "), b.kafka.Cause(now.Add(-phase.WaitRepeat)))
-	if p == phase.Fencing {
+	if p == phase.PhaseFencing {
 		w.Cause = phase.WithCause("Kafka must first end the previous transaction, "+
 			"which needs its coordinator and the leaders of its partitions", w.Cause)
 	}

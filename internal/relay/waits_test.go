@@ -21,17 +21,17 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 		lines       int // in 50 s
 		eachSecond  func(b *statusBoard, began time.Time)
 	}{
-		{"streaming", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(phase.Streaming) }},
-		{"standing by", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(phase.Standby) }},
+		{"streaming", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(phase.PhaseStreaming) }},
+		{"standing by", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(phase.PhaseStandby) }},
 		{"a warning at each login", "", 0, func(b *statusBoard, _ time.Time) {
-			b.setPhase(phase.Standby)
+			b.setPhase(phase.PhaseStandby)
 			b.addServerWarning("role password will expire soon", time.Now())
 		}},
-		{"fencing", "previous transaction", 3, func(b *statusBoard, _ time.Time) { b.setPhase(phase.Fencing) }},
+		{"fencing", "previous transaction", 3, func(b *statusBoard, _ time.Time) { b.setPhase(phase.PhaseFencing) }},
 		{"sessions that fail", "connection refused", 3, func(b *statusBoard, _ time.Time) {
-			b.setPhase(phase.Connecting)
+			b.setPhase(phase.PhaseConnecting)
 			b.setProblem(problem.Problem{Text: "connection refused"})
-			b.setPhase(phase.Retrying)
+			b.setPhase(phase.PhaseRetrying)
 		}},
 		{"a quota", "throttles", 4, func(b *statusBoard, began time.Time) {
 			b.setDelivering(began)
@@ -64,7 +64,7 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 
 func TestAConnectorWithAnUnreservedSlotIsNotReady(t *testing.T) {
 	b := newStatusBoard(nil, zerolog.Nop())
-	b.setPhase(phase.Streaming)
+	b.setPhase(phase.PhaseStreaming)
 	b.sampled = true
 	for _, status := range []string{"extended", "unreserved", "reserved"} {
 		b.setSlot(replication.Slot{Name: "s", WALStatus: status})
@@ -82,11 +82,11 @@ func TestAnInstanceStaysReadyWhileItResumesAfterABacklog(t *testing.T) {
 		after time.Duration
 		ready bool
 	}{
-		{phase.Connecting, 29 * time.Second, true}, {phase.Fencing, time.Second, true},
-		{phase.Connecting, time.Minute, false}, {phase.Retrying, time.Second, false}, {phase.Stopped, 0, false},
+		{phase.PhaseConnecting, 29 * time.Second, true}, {phase.PhaseFencing, time.Second, true},
+		{phase.PhaseConnecting, time.Minute, false}, {phase.PhaseRetrying, time.Second, false}, {phase.PhaseStopped, 0, false},
 	} {
 		b := newStatusBoard(nil, zerolog.Nop())
-		b.setPhase(phase.Streaming)
+		b.setPhase(phase.PhaseStreaming)
 		b.backlogRead(time.Now())
 		b.setPhase(c.next)
 		now := time.Now().Add(c.after)

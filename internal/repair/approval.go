@@ -54,7 +54,7 @@ func waitingRead(m checkpoint.Member) (cause stale.Cause, found bool) {
 		case stale.Failed:
 			mark.Cause = questionOf(m).need().Cause
 		}
-		if !found || policy.Weight(mark.Cause) > policy.Weight(cause) {
+		if !found || policy.CauseWeight(mark.Cause) > policy.CauseWeight(cause) {
 			cause, found = mark.Cause, true
 		}
 	}
@@ -83,7 +83,7 @@ func (s *Set) release(def snapshot.Table, r checkpoint.Repair) {
 		s.members.RemoveMarks(def.String(), stale.DeletesWait.Is)
 	}
 	t := s.tables.Describe(def)
-	decided := policy.Decide(policy.Admitted, s.tables.facts(def, t, policy.Admitted))
+	decided := policy.Decide(policy.OriginAdmitted, s.tables.facts(def, t, policy.OriginAdmitted))
 	if !decided.Reads() {
 		s.whole.refuseRead(def, t, noTruncate)
 		return

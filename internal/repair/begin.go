@@ -76,7 +76,7 @@ func (w *wholeReads) run(t sweep.Table, r checkpoint.Repair, inspect bool) {
 // inspects reports whether a read must wait for a look at its topic. A sweep needs the end offsets. A truncate that is
 // not asked for and does not name the connector needs proof that the topic has no rows of others.
 func (w *wholeReads) inspects(t sweep.Table, p policy.Plan, asked bool) bool {
-	if p == policy.ReadThenSweep {
+	if p == policy.PlanReadThenSweep {
 		return true
 	}
 	truncatesUnasked := t.Key == nil && !asked
@@ -123,13 +123,13 @@ func (w *wholeReads) admit(oid uint32, p checkpoint.TableProgress) {
 	if p.Table != def.String() {
 		w.schedule.Read(def, *request)
 	}
-	t, r := w.tables.Describe(def), checkpoint.Repair{Reason: policy.Request, Request: request.ID}
-	if origin == policy.Refill {
-		r.Reason = policy.Topic
+	t, r := w.tables.Describe(def), checkpoint.Repair{Reason: policy.CauseRequest, Request: request.ID}
+	if origin == policy.OriginRefill {
+		r.Reason = policy.CauseTopic
 		w.report.count(r.Reason)
 	}
 	if decided := policy.Decide(origin, w.tables.facts(def, t, origin)); decided.Reads() {
-		w.begin(t, r, w.inspects(t, decided, origin != policy.Admitted))
+		w.begin(t, r, w.inspects(t, decided, origin != policy.OriginAdmitted))
 	} else {
 		w.refuseRead(def, t, noTruncate)
 	}
@@ -160,7 +160,7 @@ func (w *wholeReads) readWhole(def snapshot.Table, n tablestate.Need, deletesApp
 			Msg(logmsg.TableRereadDisabled)
 		return false
 	}
-	decided := policy.Decide(policy.Admitted, w.tables.facts(def, t, policy.Admitted))
+	decided := policy.Decide(policy.OriginAdmitted, w.tables.facts(def, t, policy.OriginAdmitted))
 	if !decided.Reads() {
 		w.refuseRead(def, t, noTruncate)
 		return false
@@ -177,5 +177,5 @@ func (w *wholeReads) resend(def snapshot.Table) {
 	w.onRead(def.OID)
 	w.members.BeginResend(t.String())
 	topic := w.tables.topic(t.Schema, t.Name)
-	w.run(t, checkpoint.Repair{Reason: policy.Rewrite, Reading: true, Request: id, Topic: topic}, false)
+	w.run(t, checkpoint.Repair{Reason: policy.CauseRewrite, Reading: true, Request: id, Topic: topic}, false)
 }

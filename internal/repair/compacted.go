@@ -15,7 +15,7 @@ import (
 // delete, so each key whose records have expired still has its row, or has had its delete.
 func (ts *tables) onlyFills(t sweep.Table, r checkpoint.Repair) bool {
 	marks := ts.members.Marks(t.String())
-	return r.Reason == policy.Compacted && !slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool {
+	return r.Reason == policy.CauseCompacted && !slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool {
 		coversDeletes := m.Repairing && stale.MayMeanExtraRows(m)
 		return coversDeletes || stale.Expired.Is(m)
 	})
@@ -25,7 +25,7 @@ func (ts *tables) onlyFills(t sweep.Table, r checkpoint.Repair) bool {
 // keeps or that an operator has yet to decide on.
 func (ts *tables) fillKeeps(t sweep.Table) bool {
 	m := ts.members.Member(t.String())
-	if m.Repair == nil || m.Repair.Reason != policy.Compacted {
+	if m.Repair == nil || m.Repair.Reason != policy.CauseCompacted {
 		return false
 	}
 	return memberstate.Omits(m, 'd') || memberstate.Omits(m, 't') || slices.ContainsFunc(m.Marks, stale.IsLeftToOperator)

@@ -215,7 +215,7 @@ func (cs *comparisons) newJob(tables []snapshot.Table) {
 			return n.Why == stale.WhyKeysLost || n.Why == stale.WhyLookupsMissed
 		})
 		search.Renamed = slices.ContainsFunc(c.needs, func(n tablestate.Need) bool { return n.Why.LacksValue() })
-		task := audit.Task{Table: t, To: auditstate.Slots, Strict: !t.Outbox, Repair: !t.Outbox, Search: search}
+		task := audit.Task{Table: t, To: auditstate.AuditSlots, Strict: !t.Outbox, Repair: !t.Outbox, Search: search}
 		if !c.approved && !t.Outbox {
 			task.Limit = cs.tables.selection.RereadLimit
 		}

@@ -44,20 +44,20 @@ func TestWhatFollowsAComparison(t *testing.T) {
 		edit       func(*audit.Result)
 		want       string
 	}{
-		"equal":             {cause: policy.Gap},
-		"half of the rows":  {cause: policy.Gap, rows: 5, sent: 5},
-		"most rows":         {cause: policy.Gap, rows: 6, want: "repair:gap"},
-		"a partition":       {cause: policy.Partition, rows: 6},
+		"equal":             {cause: policy.CauseGap},
+		"half of the rows":  {cause: policy.CauseGap, rows: 5, sent: 5},
+		"most rows":         {cause: policy.CauseGap, rows: 6, want: "repair:gap"},
+		"a partition":       {cause: policy.CausePartition, rows: 6},
 		"aged":              {stale.InDoubt, 0, 0, aged, "undecided"},
-		"aged, and a gap":   {policy.Gap, 3, 3, aged, "undecided expired"},
+		"aged, and a gap":   {policy.CauseGap, 3, 3, aged, "undecided expired"},
 		"aged, and a USING": {stale.InDoubt, 3, 0, aged, "repair:rewrite"},
 		"other keys":        {stale.InDoubt, 1, 0, func(r *audit.Result) { r.Differences[extra] = 1 }, "repair:rewrite"},
-		"no ACL":            {policy.Gap, 0, 0, forbidden, "repair:gap"},
-		"no ACL, partition": {policy.Partition, 0, 0, forbidden, "unswept"},
+		"no ACL":            {policy.CauseGap, 0, 0, forbidden, "repair:gap"},
+		"no ACL, partition": {policy.CausePartition, 0, 0, forbidden, "unswept"},
 		"a wrong estimate": {
-			policy.Gap, 0, 0, func(r *audit.Result) { r.Problem, r.TooLarge = "no", true }, "found waiting",
+			policy.CauseGap, 0, 0, func(r *audit.Result) { r.Problem, r.TooLarge = "no", true }, "found waiting",
 		},
-		"no progress": {policy.Gap, 2, 4, func(r *audit.Result) { r.More = true }, "undecided"},
+		"no progress": {policy.CauseGap, 2, 4, func(r *audit.Result) { r.More = true }, "undecided"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, sent := newBench(t), &sentKeys{}
@@ -68,7 +68,7 @@ func TestWhatFollowsAComparison(t *testing.T) {
 			}
 			b.mark(c.cause)
 			b.Reconcile(true)
-			if waits := len(b.jobs) == 0; waits != (c.cause == policy.Gap) {
+			if waits := len(b.jobs) == 0; waits != (c.cause == policy.CauseGap) {
 				t.Errorf("it waits for the running transactions: %t", waits)
 			}
 			b.Release(b.Waiting())
@@ -221,7 +221,7 @@ func TestADifferenceOutlastsAReadThatCompletesRowsOfTheStream(t *testing.T) {
 func TestADroppedPartitionWaitsForARunningRead(t *testing.T) {
 	b := newBench(t)
 	b.setProgress(checkpoint.TableWaiting)
-	b.mark(policy.Partition)
+	b.mark(policy.CausePartition)
 	b.want("found")
 	if len(b.jobs) > 0 {
 		t.Fatal("the table is compared during its read")

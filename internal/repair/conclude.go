@@ -93,7 +93,7 @@ func (cs *comparisons) concludeRemovals(c *comparison) (reported bool) {
 // leaveUnrelated removes the differences from a result that its needs cannot have caused.
 func (cs *comparisons) leaveUnrelated(c *comparison) {
 	r := &c.result
-	if c.need().Cause == policy.Partition {
+	if c.need().Cause == policy.CausePartition {
 		delete(r.Differences, missing)
 		delete(r.Differences, differing)
 		r.Keys, r.Unchecked, r.Unfit = nil, 0, r.Unfit && c.found
@@ -150,7 +150,7 @@ func (cs *comparisons) failed(c *comparison, problem string) {
 	case a.failed < quickAttempts && !c.result.Forbidden:
 	case t.Outbox, len(c.needs) == 0, c.isPrecaution():
 		cs.giveUp(t, c.question, problem)
-	case c.result.Forbidden && c.need().Cause == policy.Partition: // no read can remove the rows
+	case c.result.Forbidden && c.need().Cause == policy.CausePartition: // no read can remove the rows
 		cs.closeQuestion(t)
 		cs.report.markUnswept(cs.tables.Describe(t), string(sweep.Forbidden))
 	case c.result.Forbidden:

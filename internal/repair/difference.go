@@ -26,7 +26,7 @@ func (cs *comparisons) sendDifference(c *comparison) {
 			Reason: string(c.need().Cause), Approved: c.deletesApproved,
 		},
 		Waits:       func(t sweep.Table) bool { return !cs.compares(c.table) || cs.whole.siblingResends(t) },
-		OnFormerKey: func() { cs.members.MarkDue(c.table, tablestate.Need{Cause: policy.Key, Why: stale.WhyKeyBytes}) },
+		OnFormerKey: func() { cs.members.MarkDue(c.table, tablestate.Need{Cause: policy.CauseKey, Why: stale.WhyKeyBytes}) },
 		OnDeleted:   func(_ sweep.Table, o sweep.Outcome) { c.swept = o },
 	}
 	cs.sender.Start(c.difference)

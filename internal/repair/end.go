@@ -71,10 +71,10 @@ func (w *wholeReads) truncatesOwnRows(r checkpoint.Repair, why sweep.Obstacle) b
 
 // replaceInstead orders a read that begins with a truncate, if that can do what the sweep cannot.
 func (w *wholeReads) replaceInstead(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) bool {
-	if r.Reason == policy.Partition {
+	if r.Reason == policy.CausePartition {
 		return false // a retention job would empty the consumers' copies every day
 	}
-	if r.Reason == policy.Compacted {
+	if r.Reason == policy.CauseCompacted {
 		return false // the consumers' copies are right
 	}
 	def, published := w.schedule.Table(t.OID)
@@ -84,11 +84,11 @@ func (w *wholeReads) replaceInstead(t sweep.Table, r checkpoint.Repair, why swee
 	if !r.Truncate.IsZero() { // the sweep stands in for a truncate that may not be sent
 		return false
 	}
-	if policy.Decide(policy.Unswept, w.tables.facts(def, t, policy.Unswept)) != policy.TruncateThenRead {
+	if policy.Decide(policy.OriginUnswept, w.tables.facts(def, t, policy.OriginUnswept)) != policy.PlanTruncateThenRead {
 		return false
 	}
 	w.log.Warn().Stringer("table", t).Str("why", string(why)).Msg(logmsg.SweepImpossible)
-	w.readAgain(def, t, r, policy.Replace)
+	w.readAgain(def, t, r, policy.OriginReplace)
 	return true
 }
 
@@ -106,7 +106,7 @@ func (w *wholeReads) readAgain(def snapshot.Table, t sweep.Table, r checkpoint.R
 	// TRUNCATE a; ALTER TABLE a ADD PRIMARY KEY (id): the read has another key than the repair began with.
 	t.Key = w.tables.recordKey(def.String(), def.Key)
 	if decided := policy.Decide(o, w.tables.facts(def, t, o)); decided.Reads() {
-		w.read(def, t, next, decided, o == policy.Replace)
+		w.read(def, t, next, decided, o == policy.OriginReplace)
 	} else {
 		w.refuseRead(def, t, noTruncate)
 	}
@@ -130,7 +130,7 @@ func (w *wholeReads) siblingResends(t sweep.Table) (found bool) {
 		return false
 	}
 	w.sweeper.Each(func(other sweep.Table, r checkpoint.Repair) {
-		if refills := r.Reading && r.Reason == policy.Topic; refills && other.Topic == t.Topic {
+		if refills := r.Reading && r.Reason == policy.CauseTopic; refills && other.Topic == t.Topic {
 			found = true
 		}
 	})
@@ -173,9 +173,9 @@ func (w *wholeReads) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) 
 		// The former keys are gone, so further deletes must cause no read. Under source.keyless: inserts, each sweep
 		// finds rows that the application has deleted since the last one.
 		if o.DeletedAll() && policy.ChangesKeys(r.Reason) {
-			r.Reason = policy.Gap
+			r.Reason = policy.CauseGap
 		}
-		w.readAgain(def, t, r, policy.Admitted)
+		w.readAgain(def, t, r, policy.OriginAdmitted)
 		return
 	}
 	o.Doubted = o.Doubted && !w.tables.onlyFills(t, r)

@@ -86,7 +86,7 @@ func (f extentFacts) afterComparison() verdict {
 		whole = resend
 	}
 	rows, unsent := r.TableRows, r.Differences[missing]+r.Differences[differing]
-	if f.has(policy.Rewrite) { // DDL treats the rows without a record like the others
+	if f.has(policy.CauseRewrite) { // DDL treats the rows without a record like the others
 		rows -= r.Unchecked
 	}
 	listsNone := unsent > 0 && len(r.Keys)+len(r.Gone) == 0
@@ -109,7 +109,7 @@ func (f extentFacts) afterComparison() verdict {
 //	ALTER TABLE a ATTACH PARTITION a_new …; DROP TABLE a_old
 func (q question) waitsForRead() bool {
 	onlyDoubts := !slices.ContainsFunc(q.needs, tablestate.Need.Certain)
-	onlyPartitions := !slices.ContainsFunc(q.needs, func(n tablestate.Need) bool { return n.Cause != policy.Partition })
+	onlyPartitions := !slices.ContainsFunc(q.needs, func(n tablestate.Need) bool { return n.Cause != policy.CausePartition })
 	if len(q.needs) == 0 {
 		return false
 	}
@@ -146,7 +146,7 @@ func (f extentFacts) escapesComparison(n tablestate.Need) bool {
 
 // keepsKeyBytes reports whether the rows can still have records under their present keys after a cause.
 func (f extentFacts) keepsKeyBytes(cause stale.Cause) bool {
-	mayHaveOtherKeySchema := cause == policy.Replaced && f.typedKeys
+	mayHaveOtherKeySchema := cause == policy.CauseReplaced && f.typedKeys
 	return policy.SendsDifference(string(cause)) && !mayHaveOtherKeySchema
 }
 
@@ -170,7 +170,7 @@ func (f extentFacts) standsForWholeRead(stored checkpoint.StaleMark) bool {
 // mayHaveFormerKeys reports whether keys without a row may be former keys of rows that exist; see policy.ChangesKeys.
 // The former key of a missing row may also be among those that the comparison has not listed.
 func (f extentFacts) mayHaveFormerKeys() bool {
-	if !f.has(policy.Rewrite) && !f.has(policy.Key) {
+	if !f.has(policy.CauseRewrite) && !f.has(policy.CauseKey) {
 		return false
 	}
 	r := f.result
@@ -185,7 +185,7 @@ func (f extentFacts) provesNoRowGone() bool {
 		return false
 	case f.lacksOnlyLargeValues():
 		return true
-	case f.need().Cause != policy.Rewrite:
+	case f.need().Cause != policy.CauseRewrite:
 		return false
 	case r.Differences[extra]+r.Differences[missing] > 0: // a missing row may have had another key
 		return false

@@ -23,13 +23,13 @@ func TestTheDifferenceOrTheWholeTable(t *testing.T) {
 		}
 	}
 	var (
-		gap       = func(f *extentFacts) { need(policy.Gap, stale.WhySlotLost)(f); f.lost = true }
-		rewrite   = need(policy.Rewrite, stale.WhyRewritten)
-		replaced  = need(policy.Replaced, stale.WhyReplaced)
-		partition = need(policy.Partition, "s.p")
+		gap       = func(f *extentFacts) { need(policy.CauseGap, stale.WhySlotLost)(f); f.lost = true }
+		rewrite   = need(policy.CauseRewrite, stale.WhyRewritten)
+		replaced  = need(policy.CauseReplaced, stale.WhyReplaced)
+		partition = need(policy.CausePartition, "s.p")
 		added     = need(stale.InDoubt, stale.WhyValueAdded)
-		excluded  = need(policy.Rewrite, stale.WhyColumnExcluded)
-		lookups   = need(policy.Gap, stale.WhyLookupsMissed)
+		excluded  = need(policy.CauseRewrite, stale.WhyColumnExcluded)
+		lookups   = need(policy.CauseGap, stale.WhyLookupsMissed)
 		unswept   = mark(stale.Mark{Kind: stale.Unswept})
 		beingRead = func(f *extentFacts) { f.beingRead = true }
 		typedKeys = func(f *extentFacts) { f.typedKeys = true }
@@ -61,9 +61,9 @@ func TestTheDifferenceOrTheWholeTable(t *testing.T) {
 		"approved deletes":       {nil, single},
 		"another table":          {[]edit{replaced}, single},
 		"another key schema":     {[]edit{replaced, typedKeys}, byNeed},
-		"a new key":              {[]edit{gap, need(policy.Key, stale.WhyNewKey)}, byNeed},
-		"a new topic":            {[]edit{need(policy.Topic, stale.WhyNewName)}, byNeed},
-		"a withheld column":      {[]edit{need(policy.Gap, stale.WhyColumnWithheld)}, byNeed},
+		"a new key":              {[]edit{gap, need(policy.CauseKey, stale.WhyNewKey)}, byNeed},
+		"a new topic":            {[]edit{need(policy.CauseTopic, stale.WhyNewName)}, byNeed},
+		"a withheld column":      {[]edit{need(policy.CauseGap, stale.WhyColumnWithheld)}, byNeed},
 		"snapshots are off":      {[]edit{gap, func(f *extentFacts) { f.wanted = false }}, notOneByOne},
 		"inserts are skipped":    {[]edit{gap, func(f *extentFacts) { f.compares = false }}, notOneByOne},
 		"no key":                 {[]edit{gap, func(f *extentFacts) { f.keyed = false }}, notOneByOne},
@@ -85,10 +85,10 @@ func TestTheDifferenceOrTheWholeTable(t *testing.T) {
 		"an exclusion during a read":             {[]edit{excluded, beingRead}, byRead},
 		"an exclusion and a former key type":     {[]edit{excluded, retyped}, byNeed},
 
-		"a read waits":                {[]edit{gap, mark(stale.Mark{Kind: stale.ReadWaits, Cause: policy.Key})}, notOneByOne},
+		"a read waits":                {[]edit{gap, mark(stale.Mark{Kind: stale.ReadWaits, Cause: policy.CauseKey})}, notOneByOne},
 		"a comparison waits":          {[]edit{gap, mark(stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable})}, single},
-		"deletes of a gap wait":       {[]edit{mark(stale.Mark{Kind: stale.DeletesWait, Cause: policy.Gap})}, single},
-		"deletes of former keys wait": {[]edit{mark(stale.Mark{Kind: stale.DeletesWait, Cause: policy.Rewrite})}, notOneByOne},
+		"deletes of a gap wait":       {[]edit{mark(stale.Mark{Kind: stale.DeletesWait, Cause: policy.CauseGap})}, single},
+		"deletes of former keys wait": {[]edit{mark(stale.Mark{Kind: stale.DeletesWait, Cause: policy.CauseRewrite})}, notOneByOne},
 		"another format":              {[]edit{gap, oldFormat}, notOneByOne},
 		"an unfinished repair":        {[]edit{gap, unswept}, single},
 		"the same with typed keys":    {[]edit{gap, unswept, typedKeys}, notOneByOne},
@@ -102,7 +102,7 @@ func TestTheDifferenceOrTheWholeTable(t *testing.T) {
 		"most values after a gap":       {[]edit{rewrite, gap, most}, mostSwept},
 		"most values and a former name": {[]edit{rewrite, most, renamed}, mostSwept},
 		"most values and retention":     {[]edit{rewrite, most, expired}, mostSwept},
-		"the same without a USING":      {[]edit{need(policy.Rewrite, stale.WhyValueLacking), most, expired}, mostResent},
+		"the same without a USING":      {[]edit{need(policy.CauseRewrite, stale.WhyValueLacking), most, expired}, mostResent},
 		"most rows are missing":         {[]edit{rewrite, finds(missing, 6)}, mostSwept},
 		"most large values":             {[]edit{lookups, most}, mostResent},
 		"the same, and approved deletes": {

@@ -44,7 +44,7 @@ func (f *firstReads) leaveToRepair(t snapshot.Table) bool {
 	if !f.members.HasWritten(t.OID) {
 		return false
 	}
-	f.members.MarkDue(t, tablestate.Need{Cause: policy.Gap, Why: stale.WhyEarlyWholeRead})
+	f.members.MarkDue(t, tablestate.Need{Cause: policy.CauseGap, Why: stale.WhyEarlyWholeRead})
 	return true
 }
 
@@ -101,7 +101,7 @@ func (f *firstReads) account(t snapshot.Table, n tablestate.Need) (_ tablestate.
 		f.members.MarkDue(t, n)
 	case slices.ContainsFunc(f.members.Marks(t.String()), stale.IsLeftToOperator):
 	case n.Why == stale.WhyEarlyUnequal:
-		return tablestate.Need{Cause: policy.Gap, Why: stale.WhyEarlyUnequal}, true
+		return tablestate.Need{Cause: policy.CauseGap, Why: stale.WhyEarlyUnequal}, true
 	case l != nil && l.hasUnreadRows():
 		return tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyEarlyRowsGone}, true
 	case l != nil && !l.partial:

@@ -35,7 +35,7 @@ func (f Forecast) Before(facts policy.Facts, n tablestate.Need) (sendsDifference
 func (f Forecast) SendsWhole(facts policy.Facts, cause stale.Cause, rows, changed, gone int64) bool {
 	e := f.facts(facts, tablestate.Need{Cause: cause})
 	e.result = &audit.Result{Differences: map[string]int64{differing: changed, extra: gone}}
-	e.result.TableRows, e.result.Keys = rows, difference.Keys{0} // it matters only that the comparison lists some
+	e.result.TableRows, e.result.Keys = rows, difference.KeyList{0} // it matters only that the comparison lists some
 	return decideExtent(e).extent != theDifference
 }
 

@@ -18,7 +18,8 @@ func (ts *tables) keepsPartitions(t sweep.Table) bool {
 	return ts.setToKeep != nil && ts.setToKeep(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name})
 }
 
-// mayKeepUnrecorded reports whether a topic may keep rows of partitions, although auditstate.State.Kept is not set.
+// mayKeepUnrecorded reports whether a topic may keep rows of partitions, although auditstate.AuditState.Kept is not
+// set.
 func (ts *tables) mayKeepUnrecorded(t sweep.Table) bool {
 	m := ts.members.Member(t.String())
 	switch {
@@ -43,7 +44,7 @@ func (ts *tables) Keeps(t sweep.Table) bool {
 		if name != t.String() && !ts.usesTopic(name, t.Topic) {
 			return false
 		}
-		state, err := auditstate.ParseState(ts.members.Member(name).Audit)
+		state, err := auditstate.ParseAuditState(ts.members.Member(name).Audit)
 		if err != nil {
 			ts.log.Warn().Err(err).Stringer("table", t).Msg("cannot tell whether rows are kept on purpose; assuming so")
 		}

@@ -28,10 +28,10 @@ func questionOf(m checkpoint.Member) (q question) {
 	for _, mark := range stale.Found.Pending(m) {
 		q.needs = append(q.needs, tablestate.Need{Cause: mark.Cause, Why: mark.Subject})
 	}
-	q.found, q.missed = q.needs != nil, q.has(policy.Gap) || q.has(policy.Replaced)
+	q.found, q.missed = q.needs != nil, q.has(policy.CauseGap) || q.has(policy.CauseReplaced)
 	recovered := stale.Mark{Kind: stale.Doubt, Subject: stale.WhyRecovered}.In(m)
 	q.missed = q.missed || recovered || stale.Mark{Kind: stale.Doubt, Subject: stale.WhySlotLost}.In(m)
-	q.lost = q.missed || q.has(policy.Partition)
+	q.lost = q.missed || q.has(policy.CausePartition)
 	for _, mark := range stale.Doubt.Pending(m) {
 		q.needs = append(q.needs, tablestate.Need{Cause: policy.CauseOf(mark.Subject), Why: mark.Subject})
 	}
@@ -47,10 +47,10 @@ func (q question) has(cause stale.Cause) bool {
 // need returns the need that gives the repair its cause.
 func (q question) need() tablestate.Need {
 	if len(q.needs) == 0 {
-		return tablestate.Need{Cause: policy.Partition, Why: "partitions may have lost rows"}
+		return tablestate.Need{Cause: policy.CausePartition, Why: "partitions may have lost rows"}
 	}
 	return slices.MaxFunc(q.needs, func(a, b tablestate.Need) int {
-		return policy.Weight(a.Cause) - policy.Weight(b.Cause)
+		return policy.CauseWeight(a.Cause) - policy.CauseWeight(b.Cause)
 	})
 }
 

@@ -61,9 +61,9 @@ func (s *Set) polled() {
 
 // decide does what policy.Decide says about the weightiest need of a table. others has the rest, and may repeat it.
 func (s *Set) decide(def snapshot.Table, n tablestate.Need, others ...tablestate.Need) {
-	t, origin, needs := s.tables.Describe(def), policy.Detected, append(slices.Clip(others), n)
+	t, origin, needs := s.tables.Describe(def), policy.OriginDetected, append(slices.Clip(others), n)
 	if !n.Certain() {
-		origin, n.Cause = policy.Doubted, policy.CauseOf(n.Why)
+		origin, n.Cause = policy.OriginDoubted, policy.CauseOf(n.Why)
 	}
 	facts := s.tables.facts(def, t, origin)
 	sends := s.comparisons.extentOf(def, question{needs: needs}, nil).extent
@@ -72,17 +72,17 @@ func (s *Set) decide(def snapshot.Table, n tablestate.Need, others ...tablestate
 		s.compareFirst(def, needs)
 		switch {
 		case sends == resend: // dueTables announces the read
-		case origin == policy.Doubted:
+		case origin == policy.OriginDoubted:
 			s.o.Logger.Info().Stringer("table", t).Stringer("why", n.Why).Msg(logmsg.TableInDoubt)
 		case !facts.AboveLimit:
 			s.report.announce(def, n)
 		}
 		return
 	}
-	switch asks := policy.Decide(origin, facts) == policy.AskApproval; {
-	case asks && origin == policy.Doubted:
+	switch asks := policy.Decide(origin, facts) == policy.PlanAskApproval; {
+	case asks && origin == policy.OriginDoubted:
 		s.report.markUndecided(def, n, notComparable)
-	case n.Cause == policy.Compacted && !facts.Wanted: // the copies are right, so --replace would be too much
+	case n.Cause == policy.CauseCompacted && !facts.Wanted: // the copies are right, so --replace would be too much
 		s.report.markUndecided(def, n, "its snapshots are off")
 	case asks:
 		s.o.Detector.CoverRecords(t.String(), s.o.Received())
@@ -101,7 +101,7 @@ func (s *Set) compareFirst(t snapshot.Table, needs []tablestate.Need) {
 		if n.Certain() {
 			s.replaceFirstRead(t)
 		}
-		if n.Cause == policy.Replaced {
+		if n.Cause == policy.CauseReplaced {
 			s.o.Detector.AdoptRecords(t)
 		}
 	}

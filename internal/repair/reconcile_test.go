@@ -116,14 +116,14 @@ func TestWhatAMarkCausesAndHowThatIsLogged(t *testing.T) {
 		want, level string
 		given       func(*bench)
 	}{
-		"routine":         {policy.Gap, "found", "info", func(*bench) {}},
-		"other keys":      {policy.Key, "repair:key", "info", func(*bench) {}},
+		"routine":         {policy.CauseGap, "found", "info", func(*bench) {}},
+		"other keys":      {policy.CauseKey, "repair:key", "info", func(*bench) {}},
 		"in doubt":        {stale.InDoubt, "doubt", "info", func(*bench) {}},
 		"no comparisons":  {stale.InDoubt, "undecided", "warn", func(b *bench) { b.o.Compare = nil }},
-		"above the limit": {policy.Gap, "found waiting", "warn", func(b *bench) { b.o.Selection.RereadLimit = 9 }},
-		"snapshots off":   {policy.Gap, "missed", "error", func(b *bench) { b.o.Selection.Never = true }},
-		"with a truncate": {policy.Gap, "repair:gap", "warn", keyless},
-		"no truncate allowed": {policy.Gap, "unswept", "error", func(b *bench) {
+		"above the limit": {policy.CauseGap, "found waiting", "warn", func(b *bench) { b.o.Selection.RereadLimit = 9 }},
+		"snapshots off":   {policy.CauseGap, "missed", "error", func(b *bench) { b.o.Selection.Never = true }},
+		"with a truncate": {policy.CauseGap, "repair:gap", "warn", keyless},
+		"no truncate allowed": {policy.CauseGap, "unswept", "error", func(b *bench) {
 			keyless(b)
 			b.o.Skip = []replication.Op{replication.OpTruncate}
 		}},
@@ -143,7 +143,7 @@ func TestWhatAMarkCausesAndHowThatIsLogged(t *testing.T) {
 }
 
 func TestATruncateThatSendsTheWaitingDeletesOfFormerKeysIsFollowedByARead(t *testing.T) {
-	for cause, want := range map[string]bool{policy.Key: true, policy.Rewrite: true, policy.Gap: false} {
+	for cause, want := range map[string]bool{policy.CauseKey: true, policy.CauseRewrite: true, policy.CauseGap: false} {
 		b := newBench(t)
 		b.HoldDeletes(b.Describe(b.table), cause, sweep.Outcome{AboveLimit: 1})
 		b.TruncateRouted(&replication.Change{
@@ -158,10 +158,10 @@ func TestATruncateThatSendsTheWaitingDeletesOfFormerKeysIsFollowedByARead(t *tes
 
 func TestSeveralMarksCauseOneRepairAndALaterOneAnother(t *testing.T) {
 	b := newBench(t)
-	b.mark(stale.InDoubt, policy.Key, policy.Gap)
+	b.mark(stale.InDoubt, policy.CauseKey, policy.CauseGap)
 	b.want("repair:key")
 	first := b.members.Member("s.a").Repair.Request
-	b.mark(policy.Replaced)
+	b.mark(policy.CauseReplaced)
 	b.want("repair:replaced")
 	if p, _ := b.schedule.Progress(1); p.Request.ID == first || !b.whole.sweeper.Holds("s.a") {
 		t.Errorf("the read has not begun again with new offsets: %+v", p)
@@ -175,7 +175,7 @@ func TestOnlyASweepThatLeavesFormerKeysCanCauseAThirdRead(t *testing.T) {
 		"repair:rewrite": {Deleted: 1, AboveLimit: 1},
 	} {
 		b := newBench(t)
-		r := checkpoint.Repair{Reason: policy.Rewrite, Offsets: []int64{1}, Again: true}
+		r := checkpoint.Repair{Reason: policy.CauseRewrite, Offsets: []int64{1}, Again: true}
 		b.whole.Swept(b.Describe(b.table), r, outcome)
 		b.want(want)
 	}
@@ -183,7 +183,7 @@ func TestOnlyASweepThatLeavesFormerKeysCanCauseAThirdRead(t *testing.T) {
 
 func TestAReadThatHasNotWaitedForItsOffsetsLeavesAWarning(t *testing.T) {
 	b := newBench(t)
-	b.mark(policy.Key)
+	b.mark(policy.CauseKey)
 	b.want("repair:key")
 	b.setProgress(checkpoint.TableDone)
 	b.want("unswept")
@@ -196,7 +196,7 @@ func TestAWaitingReadBeginsWithApprovalOrOnceItsTableHasShrunk(t *testing.T) {
 	} {
 		b := newBench(t)
 		b.o.Selection.RereadLimit = 9
-		b.mark(policy.Key)
+		b.mark(policy.CauseKey)
 		b.want("waiting")
 		release(b)
 		b.want("repair:key")
@@ -264,7 +264,7 @@ func TestTheReadOfARepairSkipsNoRow(t *testing.T) {
 	b.FirstRead(b.table)
 	b.Sent(&replication.Change{Relation: testRelation("a"), New: rowOf("1", "x"), Txn: &replication.Transaction{}})
 	b.want("due")
-	b.mark(policy.Gap)
+	b.mark(policy.CauseGap)
 	b.want("repair:gap")
 	if b.Repeats(&replication.Change{Relation: testRelation("a"), New: rowOf("1", "x")}) {
 		t.Error("the row is skipped, so the sweep would delete it")

@@ -33,7 +33,7 @@ func (s *Set) followRenames() {
 func (s *Set) followRename(t snapshot.Table, name string) {
 	schema, table, _ := strings.Cut(name, ".")
 	former, sameTopic := s.members.Member(name), s.tables.usesTopic(name, s.o.Topic(t.Schema, t.Name).Name)
-	if state, err := auditstate.ParseState(former.Audit); sameTopic && err == nil && !state.Kept.IsZero() {
+	if state, err := auditstate.ParseAuditState(former.Audit); sameTopic && err == nil && !state.Kept.IsZero() {
 		s.o.OnKept(t, state.Kept)
 		s.members.SetAudit(name, "")
 	}
@@ -45,6 +45,6 @@ func (s *Set) followRename(t snapshot.Table, name string) {
 		return // it may leave a warning
 	}
 	if warned := s.members.ClearStale(name); warned && sameTopic {
-		s.members.MarkDue(t, tablestate.Need{Cause: policy.Gap, Why: stale.Subject("it had a warning as " + name)})
+		s.members.MarkDue(t, tablestate.Need{Cause: policy.CauseGap, Why: stale.Subject("it had a warning as " + name)})
 	}
 }

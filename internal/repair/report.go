@@ -82,7 +82,7 @@ func (rp *reporter) holdDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 	switch {
 	case rp.tables.keepsPartitions(t):
 		add(o.Kept, "may be rows that source.dropped-partitions keeps, and an approval deletes those too")
-	case cause == policy.Compacted:
+	case cause == policy.CauseCompacted:
 		add(o.Kept, "may be rows that you want to keep, such as those of a former partition")
 	default:
 		add(o.Kept, "may be rows that a dismissal has kept")

@@ -19,7 +19,7 @@ func (b *bench) addDefault() {
 func TestAResendNeverReadsTheTopicAndLeavesWaitingDeletes(t *testing.T) {
 	b := newBench(t)
 	b.o.Selection.RereadLimit = 9
-	b.HoldDeletes(b.Describe(b.table), policy.Gap, sweep.Outcome{AboveLimit: 1})
+	b.HoldDeletes(b.Describe(b.table), policy.CauseGap, sweep.Outcome{AboveLimit: 1})
 	b.addDefault()
 	b.want("deletes doubt waiting")
 	b.Approve(b.table)
@@ -55,10 +55,10 @@ func TestAWholeReadIsSweptUnlessOnlyValuesDiffer(t *testing.T) {
 }
 
 func TestAnApprovalToReadApprovesNoDelete(t *testing.T) {
-	for _, cause := range []stale.Cause{policy.Key, policy.Gap} {
+	for _, cause := range []stale.Cause{policy.CauseKey, policy.CauseGap} {
 		b := newBench(t)
 		b.o.Selection.RereadLimit = 9
-		b.HoldDeletes(b.Describe(b.table), policy.Gap, sweep.Outcome{AboveLimit: 1})
+		b.HoldDeletes(b.Describe(b.table), policy.CauseGap, sweep.Outcome{AboveLimit: 1})
 		b.mark(cause)
 		b.Reconcile(true)
 		b.Approve(b.table)
@@ -84,6 +84,6 @@ func TestAFirstReadThatMayNotTruncateIsNotCalledCancelled(t *testing.T) {
 	b.o.TracksPartitions = func(uint32) bool { return true }
 	b.restart()
 	b.setProgress(checkpoint.TableWaiting)
-	b.mark(policy.Gap)
+	b.mark(policy.CauseGap)
 	b.want("unswept")
 }

@@ -73,7 +73,7 @@ func (w *wholeReads) needsOffsets(def snapshot.Table, t sweep.Table) bool {
 		return t.Key == nil || !w.tables.keepsRows()
 	}
 	origin, _ := policy.OriginOf(p.Request, false)
-	return w.inspects(t, policy.Decide(origin, w.tables.facts(def, t, origin)), origin != policy.Admitted)
+	return w.inspects(t, policy.Decide(origin, w.tables.facts(def, t, origin)), origin != policy.OriginAdmitted)
 }
 
 // repairUsedTopics adds a repair to each first snapshot into a topic that has records although the checkpoint knows of
@@ -105,7 +105,7 @@ func (w *wholeReads) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpo
 		if err == nil && ends[topics[i]] == nil {
 			continue
 		}
-		t, r := w.tables.Describe(def), checkpoint.Repair{Reason: policy.Topic, Reading: true}
+		t, r := w.tables.Describe(def), checkpoint.Repair{Reason: policy.CauseTopic, Reading: true}
 		r.Topic = w.tables.topic(def.Schema, def.Name)
 		switch {
 		case t.Key != nil && w.tables.keepsRows():

@@ -75,7 +75,7 @@ type Set struct {
 	whole       *wholeReads
 	comparisons *comparisons
 
-	sends difference.Options
+	sends difference.SenderOptions
 
 	now        time.Time // of the last Step
 	unapproved int
@@ -109,7 +109,7 @@ func New(o Options, committed checkpoint.Position) *Set {
 		sweepFrom: map[uint32]int{}, log: o.Logger,
 	}
 	o.Sweep.Rate = &cs.background.rate
-	sends := difference.Options{Sweep: o.Sweep, Tables: ts, Reader: o.Keys}
+	sends := difference.SenderOptions{Sweep: o.Sweep, Tables: ts, Reader: o.Keys}
 	afterReads, afterComparisons := o.Sweep, sends
 	if b := o.Background; b != nil {
 		afterReads.Shelf, afterComparisons.Sweep.Shelf = &b.shelves[0], &b.shelves[1]
@@ -125,7 +125,7 @@ func New(o Options, committed checkpoint.Position) *Set {
 
 // SenderOptions returns the options with which repairs send a difference. With them, the audit shares the rate of the
 // repairs, and keeps the same rows.
-func (s *Set) SenderOptions() difference.Options { return s.sends }
+func (s *Set) SenderOptions() difference.SenderOptions { return s.sends }
 
 // Idle reports whether no repair and no comparison is left.
 func (s *Set) Idle() bool { return s.whole.sweeper.Idle() && !s.members.InDoubt() }
@@ -196,7 +196,7 @@ func (s *Set) Rejected(oid uint32) bool {
 	}
 	if s.comparisons.sendingOf(oid) != nil {
 		s.comparisons.closeQuestion(def)
-	} else if p, _ := s.schedule.Progress(oid); !policy.Automatic(p.Request) {
+	} else if p, _ := s.schedule.Progress(oid); !policy.IsAutomatic(p.Request) {
 		return false
 	}
 	const why = "the schema registry rejects its schema, so a re-read would only make dead letters"

@@ -45,15 +45,15 @@ func (w *wholeReads) truncateRouted(c *replication.Change, sent bool) {
 		// A whole read may send older rows after the truncate.
 		facts := policy.Facts{KeepsRows: w.tables.keepsRows(), Partial: !p.Whole || !w.schedule.Unfinished(rel.OID)}
 		facts.SkipsTruncates = slices.Contains(w.tables.skip, replication.OpTruncate)
-		switch decided := policy.Decide(policy.Truncated, facts); {
-		case decided == policy.Sweep:
+		switch decided := policy.Decide(policy.OriginTruncated, facts); {
+		case decided == policy.PlanSweep:
 			w.sweepTruncate(c)
-		case decided == policy.Mark && facts.KeepsRows:
+		case decided == policy.PlanMark && facts.KeepsRows:
 			w.members.TruncateRouted(c, false, true) // its own mark would advise a repair, which deletes nothing
 			w.members.MarkStale(table, rel.OID, stale.Mark{Kind: stale.UnsentTruncate, Remedy: stale.RemoveRows},
 				"the topic of "+table+" has the rows from before a truncate, because source.skip has deletes")
 		default:
-			w.members.TruncateRouted(c, false, decided == policy.Nothing)
+			w.members.TruncateRouted(c, false, decided == policy.PlanNothing)
 		}
 	default:
 		if beginsRepairRead {
@@ -79,7 +79,7 @@ func (w *wholeReads) sweepTruncate(c *replication.Change) {
 	rel := c.Relation
 	def := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name, Key: lookup.KeyNames(rel)}
 	if _, repairing := w.sweeper.Repair(def.String()); !repairing {
-		r := checkpoint.Repair{Reason: policy.Truncate, Topic: w.tables.topic(rel.Schema, rel.Name)}
+		r := checkpoint.Repair{Reason: policy.CauseTruncate, Topic: w.tables.topic(rel.Schema, rel.Name)}
 		// Deletes of former keys that wait are now sent, and a consumer may apply them to rows from after the truncate.
 		waiting := stale.DeletesWait.Pending(w.members.Member(def.String()))
 		r.Again = slices.ContainsFunc(waiting, func(m stale.Mark) bool { return policy.ChangesKeys(string(m.Cause)) })
@@ -101,7 +101,7 @@ func (w *wholeReads) withholdsTruncate(rel *replication.Relation) bool {
 		return true // the sweep does its work
 	}
 	def, published := w.schedule.Table(rel.OID)
-	if !published || !policy.Automatic(p.Request) {
+	if !published || !policy.IsAutomatic(p.Request) {
 		return false
 	}
 	return !w.tables.mayEmpty(w.tables.Describe(def))

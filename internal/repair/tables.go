@@ -50,10 +50,10 @@ func (ts *tables) facts(def snapshot.Table, t sweep.Table, o policy.Origin) poli
 	}
 	_, f.AboveLimit = ts.aboveLimit(def)
 	switch {
-	case o == policy.Replace: // of the two ways, the one that is sure to reach every partition
+	case o == policy.OriginReplace: // of the two ways, the one that is sure to reach every partition
 		f.Truncates = ts.truncates() == router.TruncatesPerPartition
 		f.MayTruncate = f.Truncates && ts.mayTruncate(t)
-	case o == policy.Unswept || !f.Keyed:
+	case o == policy.OriginUnswept || !f.Keyed:
 		keeps := ts.Keeps(t) || ts.keepsPartitions(t) // a partition may leave before the read
 		f.Truncates, f.MayTruncate = ts.truncates() != router.TruncatesNone, ts.mayEmpty(t) && !keeps
 	}

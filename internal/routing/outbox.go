@@ -21,10 +21,10 @@ func OutboxOf(r *router.Router, o router.Options, c *replication.Change) *outbox
 	return nil
 }
 
-func (in Input) mapper() func(extras.OutboxRows) (extras.Mapping, error) {
+func (in RouterInput) mapper() func(extras.OutboxRows) (extras.Mapping, error) {
 	book := in.Mappings
 	if book == nil {
-		book = mapping.NewBook(in.Checkpoint.Bindings)
+		book = mapping.NewMappings(in.Checkpoint.Bindings)
 	}
 	var entries []string
 	for _, o := range in.Options.Outbox {

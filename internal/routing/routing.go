@@ -21,32 +21,32 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
-// Input is what a router is made from.
-type Input struct {
+// RouterInput is what a router is made from.
+type RouterInput struct {
 	Options router.Options // from the configuration
 	Topics  router.Topics
 	Lookup  *lookup.Lookup
 	// Checkpoint is the connector's. It knows former names, key layouts and partitions.
 	Checkpoint checkpoint.Checkpoint
 	// Lineage extends the settings of partitioned tables to their partitions. New refreshes it.
-	// NewStatic needs it only to apply source.secrets, which does not concern outboxes.
+	// NewStaticRouter needs it only to apply source.secrets, which does not concern outboxes.
 	Lineage *lineage.Tracker
-	// Placements, if not nil, is newer than Checkpoint. Only NewStatic uses it.
-	Placements *placement.Book
+	// Placements, if not nil, is newer than Checkpoint. Only NewStaticRouter uses it.
+	Placements *placement.Placements
 	// Mappings, if not nil, replaces the outbox mappings of Checkpoint. Either needs Lookup.
-	Mappings *mapping.Book
+	Mappings *mapping.Mappings
 }
 
 // Routing is a router with what was found out while it was created.
 type Routing struct {
 	Router     *router.Router
-	Placements *placement.Book
+	Placements *placement.Placements
 	Keys       *lookup.Keys      // nil without `types: debezium`
 	Outboxes   map[uint32]string // outbox entries by table OID; nil without a stream
 }
 
-// Stream describes the stream whose changes a router receives.
-type Stream struct {
+// RouterStream describes the stream whose changes a router receives.
+type RouterStream struct {
 	Source *replication.Stream
 	Slot   string // empty for a replay
 	// SetAside lists tables that send no rows. They need not have their hidden columns.
@@ -54,9 +54,9 @@ type Stream struct {
 	Logger   zerolog.Logger
 }
 
-// New returns a router that produces the connector's records. in.Options must be bound to the current names, as
+// NewRouter returns a router that produces the connector's records. in.Options must be bound to the current names, as
 // lookup.Bind does. stream is nil if all rows are read from tables.
-func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
+func NewRouter(ctx context.Context, in RouterInput, stream *RouterStream) (r Routing, err error) {
 	o, l, cp := in.Options, in.Lookup, in.Checkpoint
 	resolveConnect(&o, cp)
 	if isCommand := stream == nil || stream.Slot == ""; isCommand {
@@ -64,20 +64,20 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 			return r, err
 		}
 	}
-	r.Placements = placement.NewBook(cp)
+	r.Placements = placement.NewPlacements(cp)
 	o.Placer, o.Mapper = r.Placements, in.mapper()
 	if o.WithholdSecrets {
 		o.Secrets = in.Lineage.Secrets()
 	}
 	guarded, slot := maps.Clone(o.Columns), ""
-	var values *toast.Reader
+	var values *toast.ToastReader
 	if stream == nil {
 		o.Types = newCurrentTypes(l).lookup
 	} else {
 		types := l.Types(stream.Source.TypeName)
 		types.WaitForAlter = len(o.Columns)+len(o.Bound) > 0
 		o.Types, o.TypesAt, o.CatalogXmin = types.Lookup, types.Current, types.CatalogXmin
-		values = toast.NewReader(l, stream.Source, stream.Logger)
+		values = toast.NewToastReader(l, stream.Source, stream.Logger)
 		o.Toast.Read = values.Read
 		slot = stream.Slot
 		for _, table := range stream.SetAside {
@@ -104,15 +104,15 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	return r, err
 }
 
-// NewStatic returns a router for tables as they are now. It follows no rename and no ALTER, so it suits checks of the
-// configuration, and rows that are read under a lock. Call Router.Check for a table before its rows are routed.
+// NewStaticRouter returns a router for tables as they are now. It follows no rename and no ALTER, so it suits checks of
+// the configuration, and rows that are read under a lock. Call Router.Check for a table before its rows are routed.
 //
 // The types of preload are read at once, so that Check cannot take a lost connection for a mistake in the
 // configuration. Without in.Lookup, only built-in types are known.
-func NewStatic(in Input, preload ...*replication.Relation) (*router.Router, error) {
+func NewStaticRouter(in RouterInput, preload ...*replication.Relation) (*router.Router, error) {
 	o := in.Options
 	resolveConnect(&o, in.Checkpoint)
-	o.Placer = cmp.Or(in.Placements, placement.NewBook(in.Checkpoint))
+	o.Placer = cmp.Or(in.Placements, placement.NewPlacements(in.Checkpoint))
 	if o.WithholdSecrets && in.Lineage != nil {
 		o.Secrets = in.Lineage.Secrets()
 	}

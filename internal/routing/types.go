@@ -24,7 +24,7 @@ type resolverKey struct{}
 
 func newCurrentTypes(l *lookup.Lookup) *currentTypes {
 	_, conn := l.Session()
-	return &currentTypes{catalog: l, resolver: pertable.Shared[format.Resolver](conn, resolverKey{})}
+	return &currentTypes{catalog: l, resolver: pertable.KeptTogether[format.Resolver](conn, resolverKey{})}
 }
 
 // lookup is for router.Options.Types.
@@ -52,7 +52,7 @@ func (t *currentTypes) load(oids ...uint32) error {
 	base, conn := t.catalog.Session()
 	ctx, cancel := context.WithTimeout(base, lookup.Timeout)
 	defer cancel()
-	together, err := replication.Describe(ctx, conn, pertable.Tables(conn))
+	together, err := replication.Describe(ctx, conn, pertable.TablesReadTogether(conn))
 	if err != nil {
 		return err
 	}

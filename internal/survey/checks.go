@@ -338,7 +338,7 @@ func (s *Surveyor) needsSnapshot(v *Result, t replication.Table) bool {
 func (s *Surveyor) trialRouter(ctx context.Context, v *Result) (*router.Router, error) {
 	o := s.o.Router
 	o.Columns = v.Columns.Options
-	return routing.NewStatic(routing.Input{
+	return routing.NewStaticRouter(routing.RouterInput{
 		Options: o, Topics: v.in.Topics, Checkpoint: v.in.Checkpoint, Placements: v.in.Placements,
 		Lookup: lookup.New(context.WithoutCancel(ctx), v.in.Conn), Lineage: s.lineage,
 	})

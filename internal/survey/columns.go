@@ -51,8 +51,8 @@ SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypm
 	)
 	columns := map[uint32][]Column{}
 	fields := []any{&oid, &c.Name, &c.Type, &c.Category, &c.Key, &c.number, &c.generated, &c.inherited, &table}
-	err := relist.ForEach(ctx, conn, fields, func() {
-		c.Secret = secretname.Looks(table, c.Name, c.Category)
+	err := relist.RelistEach(ctx, conn, fields, func() {
+		c.Secret = secretname.LooksSecret(table, c.Name, c.Category)
 		columns[oid] = append(columns[oid], c)
 	}, query, oids)
 	if err != nil {
@@ -68,11 +68,11 @@ SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypm
 func withSecretNames(ctx context.Context, conn *replication.Conn) ([]uint32, error) {
 	const columns = ` FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
  WHERE c.oid >= 16384 AND c.relkind IN ('r', 'p') AND a.attnum > 0 AND NOT a.attisdropped`
-	names, err := relist.Collect(ctx, conn, pgx.RowTo[string], "SELECT DISTINCT a.attname::text"+columns)
+	names, err := relist.Relist(ctx, conn, pgx.RowTo[string], "SELECT DISTINCT a.attname::text"+columns)
 	if err != nil {
 		return nil, fmt.Errorf("list column names: %w", err)
 	}
-	if names = slices.DeleteFunc(names, func(name string) bool { return !secretname.MayMatch(name) }); len(names) == 0 {
+	if names = slices.DeleteFunc(names, func(name string) bool { return !secretname.MayBeSecret(name) }); len(names) == 0 {
 		return nil, nil
 	}
 	var (
@@ -80,8 +80,8 @@ func withSecretNames(ctx context.Context, conn *replication.Conn) ([]uint32, err
 		oid           uint32
 		table, column string
 	)
-	err = relist.ForEach(ctx, conn, []any{&oid, &table, &column}, func() {
-		if secretname.Looks(table, column, "S") {
+	err = relist.RelistEach(ctx, conn, []any{&oid, &table, &column}, func() {
+		if secretname.LooksSecret(table, column, "S") {
 			oids = append(oids, oid)
 		}
 	}, "SELECT c.oid, c.relname::text, a.attname::text"+columns+" AND a.attname::text = ANY ($1::text[])", names)

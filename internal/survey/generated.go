@@ -31,7 +31,7 @@ func readSources(ctx context.Context, conn *replication.Conn, tables map[uint32]
 		from   []int16
 	)
 	all := map[uint32]sources{}
-	err := relist.ForEach(ctx, conn, []any{&oid, &number, &from}, func() {
+	err := relist.RelistEach(ctx, conn, []any{&oid, &number, &from}, func() {
 		if all[oid] == nil {
 			all[oid] = sources{}
 		}

@@ -105,11 +105,11 @@ SELECT i.indisprimary, k.columns,
  WHERE i.indrelid = $1 AND ` + catalogsql.UniqueIndex + ` AND NOT i.indisexclusion AND i.indexprs IS NULL
    AND cardinality(k.columns) = i.indnkeyatts
  ORDER BY i.indisreplident DESC, i.indisprimary DESC, i.indnkeyatts, i.indexrelid`
-	defer pertable.Together(conn, tables)()
+	defer pertable.ReadTogether(conn, tables)()
 	byTable := map[uint32][]uniqueIndex{}
 	for _, oid := range tables {
 		var i uniqueIndex
-		err := pertable.Query(ctx, conn, sql, oid).ForEach([]any{&i.Primary, &i.Columns, &i.Tree}, func() {
+		err := pertable.QueryTable(ctx, conn, sql, oid).ForEach([]any{&i.Primary, &i.Columns, &i.Tree}, func() {
 			byTable[oid], i = append(byTable[oid], i), uniqueIndex{}
 		})
 		if err != nil {

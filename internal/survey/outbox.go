@@ -35,7 +35,7 @@ func (s *Surveyor) verifyOutboxes(
 	if len(oids) == 0 {
 		return nil, nil
 	}
-	defer pertable.Together(v.in.Conn, oids)()
+	defer pertable.ReadTogether(v.in.Conn, oids)()
 	described, err := replication.Describe(ctx, v.in.Conn, oids)
 	if err != nil {
 		return nil, err
@@ -91,13 +91,13 @@ func (s *Surveyor) verifyOutboxes(
 }
 
 // outboxRouter returns a router for testing the outbox entries with the stored mappings.
-func (s *Surveyor) outboxRouter(ctx context.Context, v *Result) (*router.Router, *mapping.Book, error) {
-	in := routing.Input{
+func (s *Surveyor) outboxRouter(ctx context.Context, v *Result) (*router.Router, *mapping.Mappings, error) {
+	in := routing.RouterInput{
 		Options: s.o.Router, Topics: v.in.Topics,
-		Mappings: cmp.Or(v.in.Mappings, mapping.NewBook(v.in.Checkpoint.Bindings)),
+		Mappings: cmp.Or(v.in.Mappings, mapping.NewMappings(v.in.Checkpoint.Bindings)),
 		Lookup:   lookup.New(context.WithoutCancel(ctx), v.in.Conn),
 	}
-	r, err := routing.NewStatic(in)
+	r, err := routing.NewStaticRouter(in)
 	return r, in.Mappings, err
 }
 
@@ -149,7 +149,7 @@ func (s *Surveyor) VerifyOutboxNames(v *Result, known map[uint32]string) error {
 		remedy := "set table: %s in its outbox entry and restart; nothing is lost or sent twice"
 		if !slices.Contains(s.o.Publications.Outbox, was) {
 			remedy = "add an outbox entry with table: %s and restart; nothing is lost or sent twice"
-			if s.o.After.Of(was) != outbox.Keep {
+			if s.o.After.Of(was) != outbox.AfterKeep {
 				continue // see renameProblems
 			}
 		}

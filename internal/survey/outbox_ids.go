@@ -45,7 +45,7 @@ func withSpared(
 	if len(list) == 0 || len(spared) == 0 {
 		return list, nil
 	}
-	defer pertable.Together(v.in.Conn, spared)()
+	defer pertable.ReadTogether(v.in.Conn, spared)()
 	described, err := replication.Describe(ctx, v.in.Conn, spared)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func withSpared(
 // TopicShape returns an outbox's topic template without the names of its columns. Outboxes with the same shape can have
 // the same topic.
 func TopicShape(topic, schema, table string) (shape string) {
-	parts, err := template.Parse(topic)
+	parts, err := template.ParseTemplate(topic)
 	if err != nil { // the check of the entry reports that
 		return topic
 	}
@@ -90,7 +90,7 @@ SELECT count(DISTINCT initial) = 1 AND bool_and(initial LIKE 'nextval(%')
 
 // idWarnings names the outboxes that can give one topic the same event id.
 func idWarnings(ctx context.Context, v *Result, all []numberedOutbox) (warnings []problem.Problem, err error) {
-	for _, sharing := range grouping.By(all, func(o numberedOutbox) string { return o.topic }) {
+	for _, sharing := range grouping.GroupBy(all, func(o numberedOutbox) string { return o.topic }) {
 		if len(sharing) == 1 {
 			continue
 		}

@@ -23,7 +23,7 @@ func (s *Surveyor) verifyMark(ctx context.Context, v *Result, t outbox.Table) er
 			return err
 		}
 	}
-	marks := t.After == outbox.Mark
+	marks := t.After == outbox.AfterMark
 	if marks && !wasMarked(cp, t) {
 		doubt, err := t.CheckGuess(ctx, v.in.Conn)
 		if doubt != nil {

@@ -140,7 +140,7 @@ func (s *Surveyor) unfinishedReasons(
 	if err != nil {
 		return nil, err
 	}
-	defer pertable.Together(v.in.Conn, oidsOf(tables))()
+	defer pertable.ReadTogether(v.in.Conn, oidsOf(tables))()
 	reasons := map[uint32]string{}
 	for _, u := range unused {
 		t := tables[u.OID]
@@ -212,7 +212,7 @@ func (s *Surveyor) tryOutbox(ctx context.Context, v *Result, t replication.Table
 		return err
 	}
 	table, err := outbox.ReadTable(ctx, v.in.Conn, trial, rel, s.o.After.Of(t.String()))
-	if err != nil || table.After == outbox.Keep {
+	if err != nil || table.After == outbox.AfterKeep {
 		return err
 	}
 	_, err = outbox.NewTarget(ctx, v.in.Conn, table)

@@ -22,10 +22,10 @@ type Preview struct {
 	// NotSelected lists the other tables of the database.
 	NotSelected []replication.Table
 	Unreadable  []Unreadable
-	Identities  []identity.Change // what source.replica-identity has yet to change
+	Identities  []identity.IdentityChange // what source.replica-identity has yet to change
 	// FullEverywhere means that source.replica-identity has "*.*": full.
 	FullEverywhere bool
-	Trial          identity.Trial // for the Tables that are not outboxes
+	Trial          identity.IdentityTrial // for the Tables that are not outboxes
 
 	Columns lookup.Columns // source.columns, under the current names
 	// Started is what a first start would store about the protection of these tables.

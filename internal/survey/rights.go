@@ -23,13 +23,13 @@ type rights struct {
 func rightsSQL() string {
 	return `
 WITH r AS (SELECT * FROM pg_catalog.pg_roles WHERE rolname = coalesce(nullif($2, ''), current_user)),
-     f AS MATERIALIZED (` + publisher.InstalledSQL("$3", "(SELECT rolname FROM r)") + `)
+     f AS MATERIALIZED (` + publisher.PublisherInstalledSQL("$3", "(SELECT rolname FROM r)") + `)
 SELECT c.oid, pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE'),
        ` + catalogsql.MaySelect("r.oid") + `,
        c.relrowsecurity AND NOT (r.rolsuper OR r.rolbypassrls)
          AND (c.relforcerowsecurity OR NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE')),
        EXISTS (SELECT FROM f WHERE pg_catalog.pg_has_role(f.owner, c.relowner, 'USAGE')
-                               AND ` + publisher.AcceptsSQL("f.pattern") + `)
+                               AND ` + publisher.PublisherAcceptsSQL("f.pattern") + `)
   FROM r, pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = ANY ($1)`
 }
 
@@ -66,7 +66,7 @@ func (s *Surveyor) readRights(ctx context.Context, v *Result) error {
 				// An outbox may need more rights than the function grants, and the lack of them stops the connector.
 				isNewOutbox := s.isOutbox(t) && !v.listed[t.OID]
 				if r.delegated && !r.owned && unpublished(t) && !isNewOutbox && s.filterOf(t) == "" {
-					tables[i].Publisher = publisher.Name(publication)
+					tables[i].Publisher = publisher.PublisherName(publication)
 				}
 			}
 		}

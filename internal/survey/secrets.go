@@ -51,7 +51,7 @@ func readStoredSecrets(ctx context.Context, conn *replication.Conn, oids []uint3
 	if err != nil || len(named) == 0 {
 		return columns, err
 	}
-	links, err := relist.Collect(ctx, conn, pgx.RowToStructByPos[foreignKeyColumn], foreignKeysSQL)
+	links, err := relist.Relist(ctx, conn, pgx.RowToStructByPos[foreignKeyColumn], foreignKeysSQL)
 	if err != nil {
 		return nil, fmt.Errorf("read foreign keys: %w", err)
 	}

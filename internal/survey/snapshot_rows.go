@@ -15,7 +15,7 @@ func (s *Surveyor) checkSnapshotRows(ctx context.Context, v *Result) (found []Se
 		if condition == "" || s.isOutbox(t) || !s.needsSnapshot(v, t) {
 			continue
 		}
-		problem, err := sqlcond.Check(ctx, v.in.Conn, t.Schema, t.Name, condition)
+		problem, err := sqlcond.CheckCondition(ctx, v.in.Conn, t.Schema, t.Name, condition)
 		if err != nil {
 			return nil, err
 		}

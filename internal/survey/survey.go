@@ -32,8 +32,8 @@ type Options struct {
 	Entries      []Entry
 	Lineage      lineage.Rules
 	Router       router.Options
-	Snapshot     plan.Options
-	After        outbox.Policies
+	Snapshot     plan.PlanOptions
+	After        outbox.AfterPolicies
 	EventsWait   bool // dead-letter.events: wait
 	// FormerTopic, if not nil, returns the topic name that older releases gave a table.
 	FormerTopic func(schema, table string) string
@@ -42,7 +42,7 @@ type Options struct {
 
 // Input is the state that one survey runs against.
 type Input struct {
-	Placements *placement.Book // of the running session, or nil
+	Placements *placement.Placements // of the running session, or nil
 
 	Conn             *replication.Conn
 	Role             string                // the database role of Conn
@@ -63,7 +63,7 @@ type Input struct {
 	// While streaming, a survey returns lookup.ErrRebind if it is out of date.
 	Hidden lookup.Columns
 	// Mappings, if not nil, replaces the outbox mappings of Checkpoint, and receives those that the survey makes.
-	Mappings *mapping.Book
+	Mappings *mapping.Mappings
 	// Migrated means that Conn is in the transaction of check --migration. Before is Preview.Started from before that
 	// transaction. It stands in for a missing Checkpoint, so that new tables and columns count as new.
 	Migrated bool

@@ -59,7 +59,7 @@ func (c child) String() string { return c.Schema + "." + c.Name }
 
 // treeWarnings names the rows that are not sent although their table is captured, and the reverse.
 func (s *Surveyor) treeWarnings(ctx context.Context, v *Result) (warnings []problem.Problem, err error) {
-	all, err := relist.Collect(ctx, v.in.Conn, pgx.RowToStructByPos[child], `
+	all, err := relist.Relist(ctx, v.in.Conn, pgx.RowToStructByPos[child], `
 SELECT CASE WHEN c.relispartition THEN coalesce(pg_catalog.pg_partition_root(c.oid)::oid, 0) ELSE i.inhparent END,
        n.nspname::text, c.relname::text, c.relispartition, c.relkind = 'f'
   FROM pg_catalog.pg_inherits i JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid

@@ -11,12 +11,12 @@ import (
 
 // This file keeps the statements that would break the application's writes out of remedies.
 
-func (s *Surveyor) readTrial(ctx context.Context, v *Result, tables []uint32) (identity.Trial, error) {
+func (s *Surveyor) readTrial(ctx context.Context, v *Result, tables []uint32) (identity.IdentityTrial, error) {
 	joins := "" // a managed publication gets the options that its tables need
 	if s.o.Existing {
 		joins = s.o.Publications.Publication
 	}
-	return identity.ReadTrial(ctx, v.in.Conn, tables, joins)
+	return identity.ReadIdentityTrial(ctx, v.in.Conn, tables, joins)
 }
 
 // withoutSQL returns a with one more reason, and a remedy that is left to a person.

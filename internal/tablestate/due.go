@@ -20,14 +20,14 @@ import (
 
 // Need is why a table's topic may not match it.
 type Need struct {
-	Cause stale.Cause // such as policy.Gap, or stale.InDoubt or stale.Unaccounted
+	Cause stale.Cause // such as policy.CauseGap, or stale.InDoubt or stale.Unaccounted
 	Why   stale.Subject
 }
 
 // Certain reports whether the topic must be taken to be wrong.
 func (n Need) Certain() bool { return n.Cause != stale.InDoubt && n.Cause != stale.Unaccounted }
 
-func (n Need) weight() int { return policy.Weight(n.Cause) }
+func (n Need) weight() int { return policy.CauseWeight(n.Cause) }
 
 // IsSharedKey reports whether two rows have shared a deferrable key.
 func (n Need) IsSharedKey() bool { return n.Why == stale.WhySharedKey }
@@ -259,5 +259,5 @@ func (m *DueMarks) KeysChanged(t snapshot.Table) {
 		staleText(t.String(), "its keys changed"))
 	m.log.Warn().Str("table", t.String()).
 		Msg("record keys now have Debezium's bytes; updates and deletes may not replace the topic's earlier records")
-	m.MarkDue(t, Need{Cause: policy.Key, Why: stale.WhyKeyBytes})
+	m.MarkDue(t, Need{Cause: policy.CauseKey, Why: stale.WhyKeyBytes})
 }

@@ -69,7 +69,7 @@ func (n *Names) NameOf(oid uint32) string {
 // Captured reports whether a catalog poll has found a table captured, and it has not left since.
 func (n *Names) Captured(oid uint32) bool {
 	member := n.members.Member(n.captured[oid])
-	return member.OID == oid && memberstate.Of(member) == memberstate.Proven
+	return member.OID == oid && memberstate.StateOf(member) == memberstate.MemberProven
 }
 
 // HasWritten reports whether a table has written the last record under any of its names.
@@ -129,7 +129,7 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 	member.Repair, member.ReadAt, member.Wrote, member.Guests = old.Repair, old.ReadAt, old.Wrote, old.Guests
 	member.Content, member.Asked, member.LeftOut, member.ChangesRows = old.Content, old.Asked, old.LeftOut, old.ChangesRows
 	if old.OID != member.OID {
-		member.Audit = auditstate.Decisions(old.Audit)
+		member.Audit = auditstate.AuditDecisions(old.Audit)
 		return withSender(member, sender(old))
 	}
 	member.Audit, member.Sender = old.Audit, old.Sender

@@ -99,7 +99,7 @@ func (o *Outboxes) ReportDeletedEarly(t snapshot.Table) {
 func (o *Outboxes) AwaitOutbox(table string, oid uint32) {
 	member, known := o.members.Lookup(table)
 	// DROP TABLE outbox; CREATE TABLE outbox …
-	recreated := memberstate.Of(member) == memberstate.Awaited && member.OID != oid
+	recreated := memberstate.StateOf(member) == memberstate.MemberAwaited && member.OID != oid
 	if known && !recreated {
 		return
 	}
@@ -109,7 +109,7 @@ func (o *Outboxes) AwaitOutbox(table string, oid uint32) {
 	since := o.polls.LastPoll().At
 	for _, name := range append(o.names.OtherNames(table, oid), table) {
 		earlier := o.members.Member(name)
-		if memberstate.Of(earlier) == memberstate.Awaited && earlier.Left.At.Before(since) {
+		if memberstate.StateOf(earlier) == memberstate.MemberAwaited && earlier.Left.At.Before(since) {
 			since = earlier.Left.At
 		}
 	}
@@ -120,7 +120,7 @@ func (o *Outboxes) AwaitOutbox(table string, oid uint32) {
 
 // WasStreamed reports whether a member stands for a table that was captured, or whose changes were dropped.
 func WasStreamed(m checkpoint.Member) bool {
-	if memberstate.Of(m) == memberstate.Awaited {
+	if memberstate.StateOf(m) == memberstate.MemberAwaited {
 		return Dropped(m)
 	}
 	return m.OID != 0
@@ -138,7 +138,7 @@ func (o *Outboxes) MarkIfAwaited(table string, old, proof checkpoint.Member) {
 
 // IsAwaited reports whether old is from AwaitOutbox, and now is the first proof of that outbox table.
 func IsAwaited(old, now checkpoint.Member) bool {
-	if memberstate.Of(old) != memberstate.Awaited || now.OID != old.OID {
+	if memberstate.StateOf(old) != memberstate.MemberAwaited || now.OID != old.OID {
 		return false
 	}
 	return now.Outbox && memberstate.IsCaptured(now)

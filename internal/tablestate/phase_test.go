@@ -106,7 +106,7 @@ func newLife() life {
 
 func TestEachTransitionSetsItsPhaseAlsoForARestart(t *testing.T) {
 	l := newLife()
-	found, waits := stale.Mark{Kind: stale.Found, Cause: policy.Gap}, stale.Mark{Kind: stale.DeletesWait, Cause: policy.Gap}
+	found, waits := stale.Mark{Kind: stale.Found, Cause: policy.CauseGap}, stale.Mark{Kind: stale.DeletesWait, Cause: policy.CauseGap}
 	for _, step := range []struct {
 		name string
 		do   func()
@@ -138,9 +138,9 @@ func TestATransitionEndsTheMarksThatItOutdates(t *testing.T) {
 	l := newLife()
 	l.MarkStale("s.a", 1, stale.Mark{Kind: stale.Approved, Cause: stale.ForWork}, "approved")
 	l.BeginComparing(l.table, stale.Mark{Kind: stale.Doubt, Subject: stale.WhyRewritten}, "doubt")
-	l.AwaitApproval(l.table, stale.Mark{Kind: stale.DeletesWait, Cause: policy.Gap}, "first deletes")
-	l.AwaitApproval(l.table, stale.Mark{Kind: stale.DeletesWait, Cause: policy.Key}, "second deletes")
-	l.AwaitApproval(l.table, stale.Mark{Kind: stale.Undecided, Cause: policy.Gap}, "undecided")
+	l.AwaitApproval(l.table, stale.Mark{Kind: stale.DeletesWait, Cause: policy.CauseGap}, "first deletes")
+	l.AwaitApproval(l.table, stale.Mark{Kind: stale.DeletesWait, Cause: policy.CauseKey}, "second deletes")
+	l.AwaitApproval(l.table, stale.Mark{Kind: stale.Undecided, Cause: policy.CauseGap}, "undecided")
 	if got, want := l.status.List(), []string{"doubt", "second deletes", "undecided"}; !slices.Equal(got, want) {
 		t.Errorf("the status has %q, want %q", got, want)
 	}

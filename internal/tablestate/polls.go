@@ -96,7 +96,7 @@ func (p *Polls) Proof(table string) *checkpoint.Member { return p.proofs.ByName[
 func (p *Polls) Polled(poll checkpoint.CatalogPoll, except []string) {
 	trueAt := map[string]checkpoint.CatalogPoll{}
 	for _, table := range except {
-		if proof := p.Proof(table); proof != nil && memberstate.Of(*proof) == memberstate.Proven {
+		if proof := p.Proof(table); proof != nil && memberstate.StateOf(*proof) == memberstate.MemberProven {
 			trueAt[table] = p.LastTrue(table)
 		}
 	}
@@ -126,7 +126,7 @@ func (p *Polls) oldestPoll() checkpoint.CatalogPoll {
 // IsCurrent reports whether the last poll has found a name's proof true, and the stream has reached that proof.
 func (p *Polls) IsCurrent(table string, received checkpoint.LSN) bool {
 	member := p.members.Member(table)
-	if memberstate.Of(member) != memberstate.Proven {
+	if memberstate.StateOf(member) != memberstate.MemberProven {
 		return false
 	}
 	if _, questioned := p.proofs.trueAt[table]; questioned {

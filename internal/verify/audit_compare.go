@@ -15,7 +15,7 @@ func (c *tablePass) openAudit() {
 		return
 	}
 	p, k := c.audit, &c.comparison
-	p.keyless, p.partial = c.keyless, p.task.To-p.task.From < auditstate.Slots && c.first() && !c.keyless
+	p.keyless, p.partial = c.keyless, p.task.To-p.task.From < auditstate.AuditSlots && c.first() && !c.keyless
 	k.budget = c.o.Memory / 2 // nothing is read meanwhile
 	compare := k.compareKey
 	switch {

@@ -43,7 +43,7 @@ func (c *tablePass) readOutbox(ctx context.Context) error {
 		return err
 	}
 	w.serial, w.loss = now.Serial != "", map[string]topicLoss{}
-	var floor auditstate.Mark
+	var floor auditstate.AuditMark
 	hasFloor := !e.Floor.At.IsZero() && now.XID-e.Floor.XID < maxXIDs && w.serial == (e.Floor.Serial != "")
 	// An unasked audit may have excused the rows of a gap, and moved the floor past them.
 	gap := c.events.expiry.gap.From
@@ -63,7 +63,7 @@ func (c *tablePass) readOutbox(ctx context.Context) error {
 	switch {
 	case hasFloor && floor.At.IsZero(): // among all rows the new ones are not known, and retention may have excused one
 	case c.mvcc.Xmin >= now.XID:
-		e.Floor, e.Next = now, auditstate.Mark{}
+		e.Floor, e.Next = now, auditstate.AuditMark{}
 	case e.Next.At.IsZero() || e.Next.XID > now.XID:
 		e.Next = now
 	case c.mvcc.Xmin >= e.Next.XID:
@@ -74,8 +74,8 @@ func (c *tablePass) readOutbox(ctx context.Context) error {
 }
 
 // readMark describes the table's present.
-func (c *tablePass) readMark(ctx context.Context) (auditstate.Mark, error) {
-	m, last := auditstate.Mark{At: time.Now().UTC().Truncate(time.Millisecond)}, "''"
+func (c *tablePass) readMark(ctx context.Context) (auditstate.AuditMark, error) {
+	m, last := auditstate.AuditMark{At: time.Now().UTC().Truncate(time.Millisecond)}, "''"
 	table := pgx.Identifier{c.table.Schema, c.table.Name}.Sanitize()
 	var err error
 	if key := c.table.Key; len(key) == 1 && !c.table.Whole && !c.audit.task.Table.HiddenKey {
@@ -105,7 +105,7 @@ SELECT EXISTS (
 
 // readAfter reads the rows after a mark. Without ascending keys no index finds them. The server then scans the table's
 // pages, and sends only those rows. One that an update moves meanwhile is new in the next audit too.
-func (c *tablePass) readAfter(ctx context.Context, floor auditstate.Mark) error {
+func (c *tablePass) readAfter(ctx context.Context, floor auditstate.AuditMark) error {
 	recent := ""
 	switch {
 	case c.audit.outbox.serial && floor.At.IsZero():
@@ -149,7 +149,7 @@ func (c *tablePass) isNew(tuple replication.Tuple) bool {
 		(e.table.Values == nil || e.table.IsPublished(string(tuple[e.mark].Text))):
 		return false
 	}
-	return c.mvcc.Xmax < 1<<32 || c.o.After.Of(c.table.String()) != outbox.Keep
+	return c.mvcc.Xmax < 1<<32 || c.o.After.Of(c.table.String()) != outbox.AfterKeep
 }
 
 // mayLackEvent reports whether a row needs no event in its topic. older is the verdict of verify.

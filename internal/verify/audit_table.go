@@ -65,7 +65,7 @@ func (c *tablePass) checkRoom() error {
 	if c.table.Outbox && task.Search == nil { // an audit usually reads only the new rows
 		return nil
 	}
-	rows := max(c.table.Estimate, 0) * int64(task.To-task.From) / auditstate.Slots
+	rows := max(c.table.Estimate, 0) * int64(task.To-task.From) / auditstate.AuditSlots
 	return fold.CheckRoom(c.o.TempDir, rows*spilledRowSize-c.o.Memory/4)
 }
 
@@ -242,6 +242,6 @@ func (p *auditPass) outside(key []byte) bool {
 	if p == nil || !p.partial {
 		return false
 	}
-	slot := int(crc32.Checksum(key, crc32.MakeTable(crc32.Castagnoli)) % auditstate.Slots)
+	slot := int(crc32.Checksum(key, crc32.MakeTable(crc32.Castagnoli)) % auditstate.AuditSlots)
 	return slot < p.task.From || slot >= p.task.To
 }

@@ -68,7 +68,7 @@ func TestWhatAnAuditTakesForADifference(t *testing.T) {
 		"garbage of somebody else":       {records: []string{"garbage"}},
 		"an xid that cannot be running":  {records: []string{old("c", a), value("u", b, 1<<30)}, row: a, want: "differing v"},
 	} {
-		c.task.To = auditstate.Slots
+		c.task.To = auditstate.AuditSlots
 		found, unchecked := audited(t, c.task, c.loss, func(b *bed) {
 			for i, v := range c.records {
 				b.record(fmt.Sprint(10+i, "-0"), key, v)
@@ -84,7 +84,7 @@ func TestWhatAnAuditTakesForADifference(t *testing.T) {
 }
 
 func TestAnAuditJudgesWhatAConsumerFolds(t *testing.T) {
-	found, _ := audited(t, audit.Task{To: auditstate.Slots}, topicLoss{}, func(b *bed) {
+	found, _ := audited(t, audit.Task{To: auditstate.AuditSlots}, topicLoss{}, func(b *bed) {
 		for _, key := range []string{"updated", "deleted"} {
 			b.record("10-0", key, value("c", `{"v":1}`, 50))
 			b.record("11-0", key, value(key[:1], `{"v":2}`, 51))
@@ -99,7 +99,7 @@ func TestAnAuditJudgesWhatAConsumerFolds(t *testing.T) {
 
 func TestThePartsOfARoundCoverEachKeyOnce(t *testing.T) {
 	var counts []int
-	for from := 0; from < auditstate.Slots; from += 4 {
+	for from := 0; from < auditstate.AuditSlots; from += 4 {
 		found, _ := audited(t, audit.Task{From: from, To: from + 4}, topicLoss{}, func(b *bed) {
 			for id := range 100 {
 				key := fmt.Sprintf(`{"id":%d}`, id)

@@ -34,7 +34,7 @@ type comparison struct {
 	compareKey keyComparer
 	// foldsReplays means that replayed records are applied by offset like any other.
 	foldsReplays bool
-	// accepted is for duplicates, and kept for keys without a row; see auditstate.State.
+	// accepted is for duplicates, and kept for keys without a row; see auditstate.AuditState.
 	accepted, kept horizon
 	retention      retention
 	compaction     compaction

@@ -46,7 +46,7 @@ func (h *horizon) covers(topic string, o order) bool {
 // applyDecisions adapts the comparison to what the operator has accepted, and to what the publication omits.
 func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 	k, m := &c.comparison, cp.Members[c.table.String()]
-	state, err := auditstate.ParseState(m.Audit)
+	state, err := auditstate.ParseAuditState(m.Audit)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func (b *bed) wantAtMostEntries(limit int) {
 func TestAnAuditKeepsFewRecordsOfABusyRow(t *testing.T) {
 	const key = `{"id":1}`
 	for row, want := range map[string][]string{`{"n":999,"big":990}`: nil, `{"n":999,"big":980}`: {"differing big"}} {
-		found, _ := audited(t, audit.Task{To: auditstate.Slots}, topicLoss{}, func(b *bed) {
+		found, _ := audited(t, audit.Task{To: auditstate.AuditSlots}, topicLoss{}, func(b *bed) {
 			for n := range 1000 {
 				after := fmt.Sprintf(`{"n":%d}`, n)
 				if n%10 == 0 {
@@ -48,7 +48,7 @@ func TestAnAuditKeepsFewRecordsOfABusyRow(t *testing.T) {
 
 func TestAnAuditKeepsFewRecordsOfARowThatIsReadAgainAndAgain(t *testing.T) {
 	const key = `{"id":1}`
-	found, _ := audited(t, audit.Task{To: auditstate.Slots}, topicLoss{}, func(b *bed) {
+	found, _ := audited(t, audit.Task{To: auditstate.AuditSlots}, topicLoss{}, func(b *bed) {
 		for n := range 1000 {
 			b.record("10-snapshot", key, value("r", fmt.Sprintf(`{"n":%d}`, n), 50))
 		}
@@ -62,7 +62,7 @@ func TestAnAuditKeepsFewRecordsOfARowThatIsReadAgainAndAgain(t *testing.T) {
 
 func TestAnAuditKeepsOneRecordOfADeletedKey(t *testing.T) {
 	const jobs = maxHeld / heldSize
-	found, _ := audited(t, audit.Task{To: auditstate.Slots}, topicLoss{}, func(b *bed) {
+	found, _ := audited(t, audit.Task{To: auditstate.AuditSlots}, topicLoss{}, func(b *bed) {
 		for id := range jobs {
 			key := fmt.Sprintf(`{"id":%d}`, id)
 			b.record("10-0", key, value("c", key, 50))
@@ -79,7 +79,7 @@ func TestAnAuditKeepsOneRecordOfADeletedKey(t *testing.T) {
 
 func TestAnAuditKeepsTheValuesOfAKeyThatIsUsedAgain(t *testing.T) {
 	const one, two = `{"id":1}`, `{"id":2}`
-	found, _ := audited(t, audit.Task{To: auditstate.Slots}, topicLoss{}, func(b *bed) {
+	found, _ := audited(t, audit.Task{To: auditstate.AuditSlots}, topicLoss{}, func(b *bed) {
 		b.record("10-0", one, value("c", `{"id":1,"big":"a"}`, 50))
 		b.record("11-0", one, value("d", one, 51))
 		b.record("11-0", two, value("c", two, 51), moved(one))

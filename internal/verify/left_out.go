@@ -10,7 +10,7 @@ func (c *tablePass) firstRowsOf(cp checkpoint.Checkpoint) string {
 	if p := cp.Tables[c.table.OID]; p.Whole || p.Request != nil && p.Request.Where == "" && !p.Cancelled {
 		return "" // the last read had all rows
 	}
-	return (&plan.Selection{Options: c.o.Snapshot, Lineage: c.lineage}).FirstRows(c.table)
+	return (&plan.Selection{PlanOptions: c.o.Snapshot, Lineage: c.lineage}).FirstRows(c.table)
 }
 
 // excuseLeftOut reports whether a key has no record because the first snapshot left it out, and counts it if so.

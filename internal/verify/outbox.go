@@ -63,7 +63,7 @@ func (e *events) open(ctx context.Context, c *tablePass) (err error) {
 		_, decoded := c.form.Registered()
 		e.respells = entry.EventRouter && entry.JSONStrings && !decoded
 	}
-	if e.table, err = outbox.ReadTable(ctx, c.conn, c.Router, c.rel, outbox.Keep); err != nil {
+	if e.table, err = outbox.ReadTable(ctx, c.conn, c.Router, c.rel, outbox.AfterKeep); err != nil {
 		return fmt.Errorf("find the column that marks published rows: %w", err)
 	}
 	if e.setting == plan.BacklogPending {

@@ -40,7 +40,7 @@ type eventExpiry struct {
 
 // retained is what a topic still has.
 type retained struct {
-	evidence.Topic
+	evidence.Retention
 	wasCompacted bool // it is, or the connector has seen it so
 	start        fold.Offsets
 	// firstEvents has when the oldest events of its shortened partitions were written, by id.
@@ -146,7 +146,7 @@ func (c *tablePass) need(ctx context.Context, topic string, tuple replication.Tu
 		if err != nil {
 			return need, err
 		}
-		if !r.Uncut && !x.cannotHaveExpired(r.Topic, created, inGap) {
+		if !r.Uncut && !x.cannotHaveExpired(r.Retention, created, inGap) {
 			topic = former // the event may have expired there
 			break
 		}
@@ -156,7 +156,7 @@ func (c *tablePass) need(ctx context.Context, topic string, tuple replication.Tu
 		return need, err
 	}
 	switch {
-	case x.cannotHaveExpired(r.Topic, created, inGap):
+	case x.cannotHaveExpired(r.Retention, created, inGap):
 		return rowRequired, nil
 	case c.audit != nil && !optional && c.isNew(tuple): // the audit's floor shows it
 		return rowRequired, nil
@@ -167,7 +167,7 @@ func (c *tablePass) need(ctx context.Context, topic string, tuple replication.Tu
 }
 
 // cannotHaveExpired reports whether the topic would still have a row's event. created is zero if it is unknown.
-func (x *eventExpiry) cannotHaveExpired(t evidence.Topic, created time.Time, inGap bool) bool {
+func (x *eventExpiry) cannotHaveExpired(t evidence.Retention, created time.Time, inGap bool) bool {
 	earliest, latest := created.Add(-x.zone), created.Add(x.zone)
 	if earliest.After(t.SafeFrom(x.now)) && earliest.Before(x.now.Add(clockMargin)) {
 		return true
@@ -221,11 +221,11 @@ func (c *tablePass) retainedBy(ctx context.Context, topic string) (retained, err
 		return r, err
 	}
 	now := time.Now()
-	r = retained{Topic: facts.Describe(now), start: facts.Start, firstEvents: firstEvents}
+	r = retained{Retention: facts.Describe(now), start: facts.Start, firstEvents: firstEvents}
 	if r.Compacted {
 		past.compacted = now
 	}
-	r.Topic, r.wasCompacted = r.Since(past.end(), now), !past.compacted.IsZero()
+	r.Retention, r.wasCompacted = r.Since(past.end(), now), !past.compacted.IsZero()
 	x.topics[topic], c.since.topics[renamedTopic{topic, x.renamed}] = r, r
 	return r, nil
 }

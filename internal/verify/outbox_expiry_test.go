@@ -14,9 +14,9 @@ func TestOnlyEvidenceShowsThatAnEventHasNotExpired(t *testing.T) {
 	ago := func(hours time.Duration) time.Time { return now.Add(-hours * time.Hour) }
 	mark := stale.Mark{Kind: stale.Events, Subject: stale.GapAt(8, stale.Window{From: ago(10), To: ago(8), Horizon: 7})}
 	gap, _ := stale.WindowOf(checkpoint.Member{Marks: []checkpoint.StaleMark{mark.WithText("")}})
-	busy, emptied := evidence.Topic{Complete: ago(100)}, evidence.Topic{Complete: now, Keeps: 168 * time.Hour}
+	busy, emptied := evidence.Retention{Complete: ago(100)}, evidence.Retention{Complete: now, Keeps: 168 * time.Hour}
 	for name, c := range map[string]struct {
-		topic                  evidence.Topic
+		topic                  evidence.Retention
 		created                time.Time
 		zone                   time.Duration
 		inGap, untouched, want bool
@@ -29,7 +29,7 @@ func TestOnlyEvidenceShowsThatAnEventHasNotExpired(t *testing.T) {
 		"in the gap":                   {topic: emptied, created: ago(9), inGap: true, want: true},
 		"updated in the gap":           {topic: emptied, created: ago(11), inGap: true},
 		"after the gap":                {topic: emptied, created: ago(7), inGap: true},
-		"with a short retention":       {topic: evidence.Topic{Complete: now, Keeps: 12 * time.Hour}, created: ago(9), inGap: true},
+		"with a short retention":       {topic: evidence.Retention{Complete: now, Keeps: 12 * time.Hour}, created: ago(9), inGap: true},
 		"no time, and only inserts":    {topic: busy, inGap: true, untouched: true},
 		"no time, and perhaps updated": {topic: busy, inGap: true},
 	} {

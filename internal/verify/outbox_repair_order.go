@@ -17,7 +17,7 @@ func (c *tablePass) sortRepairs(ctx context.Context) error {
 		return nil
 	}
 	results, err := replication.TextResults(ctx, c.conn, fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s",
-		outbox.ColumnsSQL(r.Key), table.SQL(), sqlcond.Among(r.Key, r.Rows), table.Order.SQL()))
+		outbox.ColumnsSQL(r.Key), table.SQL(), sqlcond.AmongKeys(r.Key, r.Rows), table.Order.SQL()))
 	if err != nil {
 		return fmt.Errorf("sort the missing events of %s: %w", table, err)
 	}

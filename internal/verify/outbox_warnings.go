@@ -86,7 +86,7 @@ func (v *run) mayChooseTopic(name, topic string) bool {
 		if entry.Prefix != "" {
 			isItsEntry = undelivered.MessageOutbox(entry.Prefix) == name
 		}
-		topics := entry.TopicGlob(v.o.Router.Prefix, topicname.Segment(schema), topicname.Segment(table))
+		topics := entry.TopicGlob(v.o.Router.Prefix, topicname.TopicSegment(schema), topicname.TopicSegment(table))
 		return isItsEntry && glob.Match(topics, topic)
 	})
 }

@@ -39,7 +39,7 @@ func (c *tablePass) chooseFloor(ctx context.Context, start fold.Offsets) error {
 	if fold.Span(nil, start) == 0 || skipsUpdates || c.firstRows != "" || c.audit.search() != nil {
 		return nil
 	}
-	state, err := auditstate.ParseState(c.member.Audit)
+	state, err := auditstate.ParseAuditState(c.member.Audit)
 	if err != nil || !state.Floor.Retained(start) || state.Floor.TopicID != c.member.Topic.ID {
 		return err
 	}
@@ -61,12 +61,12 @@ func (c *tablePass) rowTest() string {
 
 // nextFloor returns the floor of this pass. Its offsets were listed before its snapshot, so a transaction that had not
 // ended by then has its records after them.
-func (c *tablePass) nextFloor() auditstate.Floor {
+func (c *tablePass) nextFloor() auditstate.AuditFloor {
 	keepsEveryKey := c.audit.loss.compacted && !c.audit.loss.expired
 	if c.o.Simulated != nil || keepsEveryKey { // simulated rows have no xmin in SQL
-		return auditstate.Floor{}
+		return auditstate.AuditFloor{}
 	}
-	return auditstate.Floor{XID: c.mvcc.Xmax, Offsets: c.ends, File: c.member.File, TopicID: c.member.Topic.ID}
+	return auditstate.AuditFloor{XID: c.mvcc.Xmax, Offsets: c.ends, File: c.member.File, TopicID: c.member.Topic.ID}
 }
 
 // noteRetention must follow the read of the topic, during which retention may have moved on.

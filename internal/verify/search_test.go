@@ -26,7 +26,7 @@ func TestALargeValueThatHasExpiredIsNoDifferenceForASearch(t *testing.T) {
 		"an insert lacks it":     {"c", `{"id":1,"n":1}`, true, 1, 0},
 		"a young topic":          {"u", `{"id":1,"n":1}`, false, 1, 0},
 	} {
-		r, again := &round{task: audit.Task{To: auditstate.Slots, Strict: true, Search: &audit.Search{}}}, true
+		r, again := &round{task: audit.Task{To: auditstate.AuditSlots, Strict: true, Search: &audit.Search{}}}, true
 		for next := (pass{seed: maphash.MakeSeed(), digests: true}); again; {
 			next.audit = &auditPass{round: r, ctx: t.Context(), expired: c.expired}
 			b := newBed(t, 1<<20, next)

@@ -42,7 +42,9 @@ func TestTheRecordsOfAnotherConnectorAreNoDifferences(t *testing.T) {
 func TestARecordWithAFormerNameIsTheTablesUnlessItsKeyHasThatName(t *testing.T) {
 	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"t1.t": {OID: 1}, "t2.t": {OID: 1}, "t3.t": {OID: 2}}}
 	for field, want := range map[string][]string{"": {"t1", "t2"}, "__source": {"t2"}} {
-		shared := func(schema, _ string) sharing.Table { return sharing.Table{Shared: true, Field: field, Source: schema} }
+		shared := func(schema, _ string) sharing.Sharing {
+			return sharing.Sharing{Shared: true, Field: field, Source: schema}
+		}
 		c := &tablePass{
 			run:   &run{o: Options{Spec: connector.Spec{Router: router.Options{Name: "shop", Sharing: shared}}}},
 			table: snapshot.Table{OID: 1, Schema: "t2", Name: "t"},
@@ -53,7 +55,7 @@ func TestARecordWithAFormerNameIsTheTablesUnlessItsKeyHasThatName(t *testing.T) 
 			return nil
 		})
 		for _, schema := range []string{"t1", "t2", "t3"} {
-			id := kgo.RecordHeader{Key: sharing.Header, Value: []byte(sharing.HeaderValue("shop", schema, "t"))}
+			id := kgo.RecordHeader{Key: sharing.SharingHeader, Value: []byte(sharing.SharingHeaderValue("shop", schema, "t"))}
 			if err := handle(&kgo.Record{Key: []byte(schema), Headers: []kgo.RecordHeader{id}}); err != nil {
 				t.Fatal(err)
 			}
@@ -66,7 +68,7 @@ func TestARecordWithAFormerNameIsTheTablesUnlessItsKeyHasThatName(t *testing.T) 
 
 func TestABareRecordFromBeforeSharingIsComparedButNeverExtra(t *testing.T) {
 	b := newBed(t, 1<<20, onlyLook())
-	shared := func(string, string) sharing.Table { return sharing.Table{Shared: true} }
+	shared := func(string, string) sharing.Sharing { return sharing.Sharing{Shared: true} }
 	b.s.format.Bare, b.s.owner = true, fold.NewOwner(router.Options{Name: "shop", Sharing: shared}, "t", "public", "t")
 	b.record("10-1", "1", `{"id":1}`)
 	b.record("10-2", "2", `{"id":2}`)

@@ -44,8 +44,8 @@ type tablePass struct {
 	firstRows  string // see firstRowsOf
 	deleted    bool   // the topic's oldest records are gone
 	expiry     fold.Expiry
-	floor      auditstate.Floor // see chooseFloor
-	recent     bool             // the current row is after it
+	floor      auditstate.AuditFloor // see chooseFloor
+	recent     bool                  // the current row is after it
 	// noTopic is the refusal for a topic that is not created yet. That is in order while the table has no row.
 	noTopic       error
 	sample        sample

@@ -62,7 +62,7 @@ func (v *run) serve(ctx context.Context, reads []*topicRead, common *commonEvent
 // fanOut passes each record to the reads that it can concern. The error of one does not end the others.
 type fanOut struct {
 	reads    []*topicRead
-	bySource map[string][]*topicRead // for a record with that sharing.Header
+	bySource map[string][]*topicRead // for a record with that sharing.SharingHeader
 	marked   []*topicRead            // for each record with that header
 	unmarked []*topicRead            // for each record without it
 	// deputies has the reads for which a commonForm takes those.
@@ -97,7 +97,7 @@ func newFanOut(ctx context.Context, reads []*topicRead, common *commonEvents) *f
 }
 
 func (f *fanOut) add(r *kgo.Record) error {
-	source := fold.Header(r, sharing.Header)
+	source := fold.Header(r, sharing.SharingHeader)
 	if source == nil {
 		f.pass(r, f.unmarked)
 		return nil

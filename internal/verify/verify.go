@@ -40,7 +40,7 @@ type Options struct {
 	// Outboxes, if not empty, replaces Tables with the result of Report.WithUndelivered.
 	Outboxes []string
 	// WaitingEvent asks the connector for the event at which it waits. It is nil if events do not wait.
-	WaitingEvent func(context.Context) *waiting.Status
+	WaitingEvent func(context.Context) *waiting.WaitingEvent
 
 	Tables  []string      // schema.table; empty: all captured tables
 	Sample  int           // keys of each table; 0: all
@@ -214,10 +214,10 @@ func (v *run) prepare(ctx context.Context, db replication.Database, k *connector
 		return err
 	}
 	v.o.Router.Database, v.o.Router.OthersWrite = db.Name, ownership.OthersWrite(ctx, k.Store, db)
-	in := routing.Input{Options: v.o.Router, Topics: k.Topics, Lookup: lookup.New(ctx, v.conn), Checkpoint: cp}
+	in := routing.RouterInput{Options: v.o.Router, Topics: k.Topics, Lookup: lookup.New(ctx, v.conn), Checkpoint: cp}
 	v.lineage = lineage.New(v.o.Lineage(), cp)
 	in.Lineage = v.lineage
-	r, err := routing.New(ctx, in, nil)
+	r, err := routing.NewRouter(ctx, in, nil)
 	if err != nil {
 		return err
 	}

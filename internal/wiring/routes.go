@@ -31,7 +31,7 @@ type routes struct {
 // compileRoutes compiles topics.routes. With a replayPrefix, their topics are moved away from the live ones.
 func compileRoutes(c config.Config, replayPrefix string) (routes, error) {
 	t := c.Topics
-	source, err := template.ParseFixed(t.Source, config.SourceFields()...)
+	source, err := template.ParseFixedTemplate(t.Source, config.SourceFields()...)
 	if err != nil {
 		return routes{}, fmt.Errorf("topics.source: %w", err)
 	}
@@ -98,7 +98,7 @@ func (rs routes) before(other topicFunc) topicFunc {
 }
 
 // tableSharing returns how the tables use their live topics, which topicOf names.
-func tableSharing(c config.Config, topicOf topicFunc) (sharing.Func, error) {
+func tableSharing(c config.Config, topicOf topicFunc) (sharing.SharingFunc, error) {
 	rs, err := compileRoutes(c, "")
 	debezium, convert := c.Format.Types == config.TypesDebezium, func(name string) string { return name }
 	if debezium { // Debezium's value is the topic that the table would have had
@@ -106,9 +106,9 @@ func tableSharing(c config.Config, topicOf topicFunc) (sharing.Func, error) {
 	}
 	// Subjects that are named after the record exist so that the tables of a topic can have different schemas.
 	namedAfterTopic := debezium && c.Format.Registry.Subject == "topic"
-	return func(schema, table string) sharing.Table {
+	return func(schema, table string) sharing.Sharing {
 		r, groups := rs.find(schema, table)
-		t := sharing.Table{Routed: groups != nil}
+		t := sharing.Sharing{Routed: groups != nil}
 		t.Shared = r.shared == config.SharedSourceInKey || r.shared == config.SharedUniqueKeys
 		if r.shared == config.SharedSourceInKey {
 			t.Field, t.Source = c.Topics.SourceField, rs.expand(r.source, schema, table, groups, convert)

@@ -90,8 +90,8 @@ func SpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logger) 
 	return spec, nil
 }
 
-func snapshotOptions(c config.Config) plan.Options {
-	return plan.Options{
+func snapshotOptions(c config.Config) plan.PlanOptions {
+	return plan.PlanOptions{
 		Never:       c.Snapshot.Mode == config.SnapshotNever,
 		Only:        c.Snapshot.Mode == config.SnapshotOnly,
 		Exclude:     c.Snapshot.Exclude.Indexed(config.Globs.Match),

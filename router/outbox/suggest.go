@@ -110,7 +110,7 @@ func guessColumn(f eventField, s *Source, taken map[int]bool) int {
 		}
 		// A usual name outweighs a part of a name, which outweighs the type.
 		score, folded := 0, outboxname.Fold(c.name)
-		if rank := outboxname.Roles[f.rule().name].Rank(c.name); rank >= 0 {
+		if rank := outboxname.OutboxRoles[f.rule().name].Rank(c.name); rank >= 0 {
 			score += 100_000 - 1000*rank
 		}
 		if w := slices.IndexFunc(words, func(w string) bool { return strings.Contains(folded, w) }); w >= 0 {

@@ -74,7 +74,7 @@ type columnPart struct {
 
 // compileRowTemplate parses source and resolves its fields in scope.
 func compileRowTemplate(source string, scope templateScope) (*rowTemplate, error) {
-	parsed, err := template.Parse(source)
+	parsed, err := template.ParseTemplate(source)
 	if err != nil {
 		return nil, fmt.Errorf("compile template %q: %w", source, err)
 	}
@@ -109,9 +109,9 @@ func resolvePart(p template.Part, scope templateScope) (templatePart, error) {
 		return part, nil
 	}
 	if c, ok := scope.constants[name]; ok {
-		text := string(template.Apply([]byte(c), 0, part.funcs))
+		text := string(template.ApplyFuncs([]byte(c), 0, part.funcs))
 		if scope.inTopic {
-			text = topicname.Segment(text)
+			text = topicname.TopicSegment(text)
 		}
 		return templatePart{literal: text, column: -1}, nil
 	}
@@ -140,7 +140,7 @@ func (t *rowTemplate) appendTo(dst []byte, row replication.Tuple) (out []byte, e
 			dst = append(dst, p.part.of(v.Text)...)
 		}
 		if len(p.funcs) > 0 {
-			dst = template.Apply(dst, start, p.funcs)
+			dst = template.ApplyFuncs(dst, start, p.funcs)
 		}
 		if len(dst) == start && empty == "" {
 			empty = p.name

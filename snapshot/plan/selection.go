@@ -11,8 +11,8 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// Options configures which existing rows are read alongside the stream.
-type Options struct {
+// PlanOptions configures which existing rows are read alongside the stream.
+type PlanOptions struct {
 	// Never means that tables are read only on request.
 	Never bool
 	// Only stops the connector once every table is read.
@@ -48,19 +48,19 @@ const (
 )
 
 // ReadsTable reports whether an ordinary table is read without a request.
-func (o Options) ReadsTable(schema, table string) bool {
+func (o PlanOptions) ReadsTable(schema, table string) bool {
 	return !o.Never && (o.Exclude == nil || !o.Exclude(schema, table))
 }
 
 // ReadsOutbox reports whether the backlog of an outbox entry is read.
-func (o Options) ReadsOutbox(entry string) bool {
+func (o PlanOptions) ReadsOutbox(entry string) bool {
 	backlog, _ := glob.Lookup(o.Outbox, entry)
 	return !o.Never && backlog != BacklogNone
 }
 
 // Selection applies the configuration to tables. It is immutable and safe for concurrent use.
 type Selection struct {
-	Options
+	PlanOptions
 	Match    func(schema, table string) bool // source.tables
 	Keys     map[string][]string             // source.keys
 	Filters  map[string]string               // source.rows

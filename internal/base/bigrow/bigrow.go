@@ -1,8 +1,8 @@
 // Package bigrow keeps a huge row from exhausting the memory (DESIGN, invariant 8).
 //
-// PostgreSQL sends a row as one message of up to 1 GiB, and the driver holds a message whole. A Reader below the driver
-// cuts the largest values of such a row to their beginning, size and SHA-256. The router never encodes a cut value: it
-// makes the row a dead letter, unless the column is not sent.
+// PostgreSQL sends a row as one message of up to 1 GiB, and the driver holds a message whole. A RowReader below the
+// driver cuts the largest values of such a row to their beginning, size and SHA-256. The router never encodes a cut
+// value: it makes the row a dead letter, unless the column is not sent.
 //
 // A cut value is marked in its own bytes, so the mark follows it into every buffer and cache. It ends in a zero byte,
 // which no text does. Two cut values are equal if the originals are.
@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// Limit is the size of the largest row that is held whole. No Kafka record can be larger.
-	Limit = 100 << 20
-	// Large is the size from which the copies of a row decide the peak memory. Garbage is collected before each copy is
+	// RowLimit is the size of the largest row that is held whole. No Kafka record can be larger.
+	RowLimit = 100 << 20
+	// LargeRow is the size from which the copies of a row decide the peak memory. Garbage is collected before each copy is
 	// made: the collector alone lets the heap grow in proportion to what is live, and returns it slowly.
-	Large = 32 << 20
+	LargeRow = 32 << 20
 	// prefixSize is how much of a cut value is kept.
 	prefixSize = 4 << 10
 	// mark ends a cut value, after its size and hash. It is long because a logical message may have any bytes.
@@ -34,13 +34,13 @@ type Cut struct {
 	SHA256 [sha256.Size]byte
 }
 
-// IsCut reports whether a Reader has cut the value.
+// IsCut reports whether a RowReader has cut the value.
 func IsCut(value []byte) bool {
 	return len(value) >= trailerSize && value[len(value)-1] == 0 && bytes.HasSuffix(value, []byte(mark))
 }
 
-// Parse describes a value for which IsCut is true.
-func Parse(value []byte) Cut {
+// ParseCut describes a value for which IsCut is true.
+func ParseCut(value []byte) Cut {
 	at := len(value) - trailerSize
 	return Cut{value[:at], int(binary.BigEndian.Uint32(value[at:])), [sha256.Size]byte(value[at+4:])}
 }

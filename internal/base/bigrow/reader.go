@@ -18,8 +18,9 @@ const (
 	copyData   = 'd'
 )
 
-// Reader passes on what a server sends, and shortens the rows above its limit. That covers query results and pgoutput.
-type Reader struct {
+// RowReader passes on what a server sends, and shortens the rows above its limit. That covers query results and
+// pgoutput.
+type RowReader struct {
 	// InBlock, if not nil, reports whether the messages read so far have left a block of a streamed transaction open.
 	// Changes have a transaction id there.
 	InBlock func() bool
@@ -33,11 +34,11 @@ type Reader struct {
 	err    error  // ends the input in the middle of a shortened message
 }
 
-// NewReader returns a Reader for a connection from its first message on. limit is Limit, except in tests.
-func NewReader(r io.Reader, limit int) *Reader { return &Reader{r: r, limit: int64(limit)} }
+// NewRowReader returns a RowReader for a connection from its first message on. limit is RowLimit, except in tests.
+func NewRowReader(r io.Reader, limit int) *RowReader { return &RowReader{r: r, limit: int64(limit)} }
 
 // Read does not copy ordinary messages. It only follows their headers, and stops before one that needs a look.
-func (r *Reader) Read(p []byte) (int, error) {
+func (r *RowReader) Read(p []byte) (int, error) {
 	for r.err == nil {
 		if len(r.out) > 0 {
 			n := copy(p, r.out)
@@ -54,7 +55,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 		}
 		n, err := r.read(p)
 		at := r.pass
-		for at+headerSize <= int64(n) && !isRowAbove(p[at:], min(r.limit, Large)) {
+		for at+headerSize <= int64(n) && !isRowAbove(p[at:], min(r.limit, LargeRow)) {
 			at += messageSize(p[at:])
 		}
 		if at < int64(n) {
@@ -74,7 +75,7 @@ func isRowAbove(header []byte, size int64) bool {
 	return messageSize(header) > size && (header[0] == dataRow || header[0] == copyData)
 }
 
-func (r *Reader) read(p []byte) (int, error) {
+func (r *RowReader) read(p []byte) (int, error) {
 	if len(r.unread) == 0 {
 		return r.r.Read(p)
 	}
@@ -89,7 +90,7 @@ type readFunc func([]byte) (int, error)
 func (f readFunc) Read(p []byte) (int, error) { return f(p) }
 
 // resume handles the header that Read has held back. After an error it may be called again.
-func (r *Reader) resume() error {
+func (r *RowReader) resume() error {
 	if have := len(r.unread); have < headerSize {
 		r.unread = slices.Grow(r.unread, headerSize)
 		n, err := io.ReadFull(r.r, r.unread[have:headerSize])
@@ -98,7 +99,7 @@ func (r *Reader) resume() error {
 		}
 	}
 	size := messageSize(r.unread)
-	if size > Large {
+	if size > LargeRow {
 		debug.FreeOSMemory()
 	}
 	if !isRowAbove(r.unread, r.limit) {

@@ -42,13 +42,13 @@ func TestOnlyTheLargestValuesOfAHugeRowAreCut(t *testing.T) {
 		"whole": func(r io.Reader) io.Reader { return r }, "bytes": iotest.OneByteReader, "halves": iotest.HalfReader,
 	} {
 		for limit, want := range map[int][]byte{30000: conversation(cut.Value()), len(in): in} {
-			got, err := io.ReadAll(bigrow.NewReader(split(bytes.NewReader(in)), limit))
+			got, err := io.ReadAll(bigrow.NewRowReader(split(bytes.NewReader(in)), limit))
 			if err != nil || !bytes.Equal(got, want) {
 				t.Errorf("%s, limit %d: %d bytes, %v; want %d", name, limit, len(got), err, len(want))
 			}
 		}
 	}
-	if got := bigrow.Parse(cut.Value()); !bigrow.IsCut(cut.Value()) || bigrow.IsCut(huge) ||
+	if got := bigrow.ParseCut(cut.Value()); !bigrow.IsCut(cut.Value()) || bigrow.IsCut(huge) ||
 		got.Size != cut.Size || got.SHA256 != cut.SHA256 || !bytes.Equal(got.Prefix, cut.Prefix) {
 		t.Errorf("a cut value reads as %d bytes with hash %x", got.Size, got.SHA256)
 	}
@@ -56,7 +56,7 @@ func TestOnlyTheLargestValuesOfAHugeRowAreCut(t *testing.T) {
 
 func TestAHugeRowThatEndsEarlyIsAnError(t *testing.T) {
 	in := conversation(make([]byte, 60000))
-	got, err := io.ReadAll(bigrow.NewReader(bytes.NewReader(in[:40000]), 30000))
+	got, err := io.ReadAll(bigrow.NewRowReader(bytes.NewReader(in[:40000]), 30000))
 	if first := message('D', []byte{0, 1}, value([]byte("id"))); !errors.Is(err, io.ErrUnexpectedEOF) || !bytes.Equal(got, first) {
 		t.Errorf("read %d bytes, %v", len(got), err)
 	}
@@ -70,7 +70,7 @@ func TestAStreamedRowKeepsItsTransactionID(t *testing.T) {
 			message('d', xlog, []byte("Mxid.\x01lsn\x00\x00\x00\x00\x00prefix\x00"), value(v)))
 	}
 	huge := make([]byte, 60000)
-	r := bigrow.NewReader(bytes.NewReader(streamed(huge)), 30000)
+	r := bigrow.NewRowReader(bytes.NewReader(streamed(huge)), 30000)
 	r.InBlock = func() bool { return true }
 	cut := bigrow.Cut{Prefix: huge[:4096], Size: len(huge), SHA256: sha256.Sum256(huge)}
 	if got, err := io.ReadAll(r); err != nil || !bytes.Equal(got, streamed(cut.Value())) {

@@ -1,8 +1,8 @@
 // Package grouping splits a list by a key.
 package grouping
 
-// By returns the items that have the same key, in the order of their first members.
-func By[T any](items []T, key func(T) string) (groups [][]T) {
+// GroupBy returns the items that have the same key, in the order of their first members.
+func GroupBy[T any](items []T, key func(T) string) (groups [][]T) {
 	indexes := map[string]int{}
 	for _, item := range items {
 		k := key(item)

@@ -4,7 +4,7 @@
 // handling of it, last microseconds and are rarely hit. So the code marks them, and the process kills itself the
 // n-th time it reaches one.
 //
-// Unless a step is armed, which never happens in production, At costs one atomic load and a branch.
+// Unless a step is armed, which never happens in production, KillAt costs one atomic load and a branch.
 package killpoint
 
 import (
@@ -16,8 +16,8 @@ import (
 	"syscall"
 )
 
-// Env is the environment variable whose value main passes to Arm.
-const Env = "WALRELAY_TEST_KILL_AT"
+// KillEnv is the environment variable whose value main passes to ArmKill.
+const KillEnv = "WALRELAY_TEST_KILL_AT"
 
 // Step is a moment in the delivery of one batch.
 type Step int
@@ -64,8 +64,8 @@ func (s Step) String() string {
 	return names[s-1]
 }
 
-// Spec returns the value of Env that kills the process the n-th time it reaches s, counting from 1.
-func Spec(s Step, n int) string { return fmt.Sprintf("%d:%d", int(s), n) }
+// KillSpec returns the value of KillEnv that kills the process the n-th time it reaches s, counting from 1.
+func KillSpec(s Step, n int) string { return fmt.Sprintf("%d:%d", int(s), n) }
 
 // point is an armed step. left counts down to the kill.
 type point struct {
@@ -78,10 +78,10 @@ type point struct {
 // test concern to the signatures of relay and producer.
 var armed atomic.Pointer[point]
 
-// Arm reads a spec "<step>:<n>" and makes the process end itself by SIGKILL when it
+// ArmKill reads a spec "<step>:<n>" and makes the process end itself by SIGKILL when it
 // passes that step for the n-th time; deferred calls do not run, nothing is
 // flushed. An empty spec arms nothing. Call it once, from main, before the relay starts.
-func Arm(spec string) error {
+func ArmKill(spec string) error {
 	p, err := parse(spec)
 	if err != nil || p == nil {
 		return err
@@ -91,15 +91,15 @@ func Arm(spec string) error {
 	return nil
 }
 
-// At marks that the process passes step.
-func At(step Step) {
+// KillAt marks that the process passes step.
+func KillAt(step Step) {
 	if p := armed.Load(); p != nil {
 		p.pass(step)
 	}
 }
 
-// Armed reports whether step is armed. Callers use it to separate effects that normally happen together.
-func Armed(step Step) bool {
+// KillArmed reports whether step is armed. Callers use it to separate effects that normally happen together.
+func KillArmed(step Step) bool {
 	p := armed.Load()
 	return p != nil && p.step == step
 }
@@ -119,7 +119,7 @@ func parse(spec string) (*point, error) {
 	n, errN := strconv.ParseInt(tail, 10, 64)
 	if !ok || errStep != nil || errN != nil || step < 1 || step > lastStep || n < 1 {
 		return nil,
-			fmt.Errorf("parse %s %q: want <step>:<n> with a step from 1 to %d and n from 1, for example 5:3", Env, spec,
+			fmt.Errorf("parse %s %q: want <step>:<n> with a step from 1 to %d and n from 1, for example 5:3", KillEnv, spec,
 				lastStep)
 	}
 	p := &point{step: Step(step)}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestPointKillsAtTheNthPassageOnly(t *testing.T) {
-	p, err := parse(Spec(CheckpointAcked, 3))
+	p, err := parse(KillSpec(CheckpointAcked, 3))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,9 +42,9 @@ func TestParseRefusesWhatIsNoSpec(t *testing.T) {
 
 func TestAtWithoutArmDoesNothing(t *testing.T) {
 	for s := Step(1); int(s) <= Steps; s++ {
-		At(s)
+		KillAt(s)
 	}
-	if n := testing.AllocsPerRun(100, func() { At(Committed) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { KillAt(Committed) }); n != 0 {
 		t.Errorf("At allocates %v times", n)
 	}
 }
@@ -52,17 +52,17 @@ func TestAtWithoutArmDoesNothing(t *testing.T) {
 // TestArmedProcessDiesBySIGKILL runs this test binary again as the process to be killed.
 func TestArmedProcessDiesBySIGKILL(t *testing.T) {
 	if os.Getenv("KILLPOINT_CHILD") == "1" {
-		if err := Arm(os.Getenv(Env)); err != nil {
+		if err := ArmKill(os.Getenv(KillEnv)); err != nil {
 			t.Fatal(err)
 		}
-		At(Begun)
+		KillAt(Begun)
 		fmt.Println("once")
-		At(Begun)
+		KillAt(Begun)
 		fmt.Println("twice")
 		return
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestArmedProcessDiesBySIGKILL$")
-	cmd.Env = append(os.Environ(), "KILLPOINT_CHILD=1", Env+"="+Spec(Begun, 2))
+	cmd.Env = append(os.Environ(), "KILLPOINT_CHILD=1", KillEnv+"="+KillSpec(Begun, 2))
 	out, err := cmd.Output()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {

@@ -26,8 +26,8 @@ func (n Names) Rank(name string) int { return slices.Index(n, Fold(name)) }
 // Has reports whether n lists name.
 func (n Names) Has(name string) bool { return n.Rank(name) >= 0 }
 
-// Roles holds the column names for each role under outbox[].columns.
-var Roles = map[string]Names{
+// OutboxRoles holds the column names for each role under outbox[].columns.
+var OutboxRoles = map[string]Names{
 	"id": list(`eventid messageid msgid eventidentifier eventuuid messageuuid uuid guid id outboxid uid`),
 	"type": list(`eventtype messagetype eventname messagename payloadtype recordtype msgtype type typename eventkind
 		kind event name`),
@@ -51,44 +51,44 @@ var Roles = map[string]Names{
 
 // Other columns.
 var (
-	Topic        = list(`topic kafkatopic topicname destinationtopic targettopic destination channel queuename queue`)
-	Headers      = list(`headers kafkaheaders messageheaders eventheaders metadata eventmetadata meta`)
-	HeaderNames  = list(`kafkaheaderkeys headerkeys headernames`)
-	HeaderValues = list(`kafkaheadervalues headervalues`)
-	// Delay columns hold the time before which a framework does not send a row.
-	Delay = list(`availableat enqueuetime scheduledat scheduledfor deliverat notbefore`)
+	TopicColumns       = list(`topic kafkatopic topicname destinationtopic targettopic destination channel queuename queue`)
+	HeadersColumns     = list(`headers kafkaheaders messageheaders eventheaders metadata eventmetadata meta`)
+	HeaderNameColumns  = list(`kafkaheaderkeys headerkeys headernames`)
+	HeaderValueColumns = list(`kafkaheadervalues headervalues`)
+	// DelayColumns columns hold the time before which a framework does not send a row.
+	DelayColumns = list(`availableat enqueuetime scheduledat scheduledfor deliverat notbefore`)
 
-	// MarkTime, MarkFlag and Status columns show whether a row was published.
-	MarkTime = list(`publishedat publishedon publishedonutc publisheddate processedat processedon processedonutc
+	// MarkTimeColumns, MarkFlagColumns and StatusColumns columns show whether a row was published.
+	MarkTimeColumns = list(`publishedat publishedon publishedonutc publisheddate processedat processedon processedonutc
 		processedatutc processeddate sentat senton dispatchedat dispatchedon relayedat completedat completiondate
 		deliveredat`)
-	MarkFlag = list(`published ispublished processed isprocessed dispatched isdispatched sent issent delivered
+	MarkFlagColumns = list(`published ispublished processed isprocessed dispatched isdispatched sent issent delivered
 		isdelivered relayed acked completed`)
-	Status = list(`status eventstatus messagestatus outboxstatus publishstatus deliverystatus statusname state`)
+	StatusColumns = list(`status eventstatus messagestatus outboxstatus publishstatus deliverystatus statusname state`)
 )
 
 // These match folded names by their parts, where a list could not have every spelling.
 var (
-	// Sent matches a name that says that the row was sent, and nothing else. A plan (publish_at), an attempt
+	// SentColumn matches a name that says that the row was sent, and nothing else. A plan (publish_at), an attempt
 	// (last_sent_at) and what may be the event's own time (produced_at) do not match.
-	Sent = regexp.MustCompile(`^(is|has|was|been|date|time|when|event|message|msg|outbox|kafka)*` +
+	SentColumn = regexp.MustCompile(`^(is|has|was|been|date|time|when|event|message|msg|outbox|kafka)*` +
 		`(published|processed|sent|dispatched|relayed)(at|on|utc|date|time|stamp|ts|dt|tz|flag|to|kafka|broker)*$`)
-	// Progress matches a name that may be about the sending of a row.
-	Progress = regexp.MustCompile(`published|processed|sent|dispatched|relayed|delivered|completed|acked|produced|` +
+	// ProgressColumn matches a name that may be about the sending of a row.
+	ProgressColumn = regexp.MustCompile(`published|processed|sent|dispatched|relayed|delivered|completed|acked|produced|` +
 		`forwarded|emitted|exported|synced|handled|consumed|done|pending|status|state$|stage$|phase$`)
-	// Pending matches the name of a flag that is true until the row is sent.
-	Pending = regexp.MustCompile(`pending|^(is)?(un|not|needs|new)`)
-	// Partition matches the name of a column that may select the Kafka partition.
-	Partition = regexp.MustCompile(`partition`)
+	// PendingColumn matches the name of a flag that is true until the row is sent.
+	PendingColumn = regexp.MustCompile(`pending|^(is)?(un|not|needs|new)`)
+	// PartitionColumn matches the name of a column that may select the Kafka partition.
+	PartitionColumn = regexp.MustCompile(`partition`)
 )
 
-// Published lists the values of a status column that mean published.
-var Published = list(`published processed produced sent dispatched delivered relayed completed complete succeeded
+// PublishedValues lists the values of a status column that mean published.
+var PublishedValues = list(`published processed produced sent dispatched delivered relayed completed complete succeeded
 	success done`)
 
 // IgnoredKey returns the column that looks most like a record key, or "".
 func IgnoredKey(columns []string) string {
-	for _, name := range slices.Concat(Roles["partition_key"], Roles["aggregate_id"]) {
+	for _, name := range slices.Concat(OutboxRoles["partition_key"], OutboxRoles["aggregate_id"]) {
 		if i := slices.IndexFunc(columns, func(c string) bool { return Fold(c) == name }); i >= 0 {
 			return columns[i]
 		}

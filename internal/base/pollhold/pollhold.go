@@ -11,14 +11,14 @@ import (
 	"syscall"
 )
 
-// Env is the environment variable that names the File.
-const Env = "WALRELAY_TEST_POLL_HOLD"
+// PollHoldEnv is the environment variable that names the PollHold.
+const PollHoldEnv = "WALRELAY_TEST_POLL_HOLD"
 
-// File is the path of the lock. It is empty in production, and then holds nothing.
-type File string
+// PollHold is the path of the lock. It is empty in production, and then holds nothing.
+type PollHold string
 
 // Begin reports whether a poll may run now. If so, the caller must call end after the poll.
-func (f File) Begin() (end func(), ok bool, err error) {
+func (f PollHold) Begin() (end func(), ok bool, err error) {
 	if f == "" {
 		return func() {}, true, nil
 	}
@@ -30,15 +30,15 @@ func (f File) Begin() (end func(), ok bool, err error) {
 }
 
 // Hold waits for the running poll, and prevents further ones until release is called.
-func (f File) Hold() (release func(), err error) { return f.lock(syscall.LOCK_EX) }
+func (f PollHold) Hold() (release func(), err error) { return f.lock(syscall.LOCK_EX) }
 
-func (f File) lock(how int) (unlock func(), err error) {
+func (f PollHold) lock(how int) (unlock func(), err error) {
 	file, err := os.OpenFile(string(f), os.O_CREATE|os.O_RDONLY, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("open the file of %s: %w", Env, err)
+		return nil, fmt.Errorf("open the file of %s: %w", PollHoldEnv, err)
 	}
 	if err := syscall.Flock(int(file.Fd()), how); err != nil {
-		return nil, errors.Join(fmt.Errorf("lock the file of %s: %w", Env, err), file.Close())
+		return nil, errors.Join(fmt.Errorf("lock the file of %s: %w", PollHoldEnv, err), file.Close())
 	}
 	return func() { file.Close() }, nil // nothing was written, and the lock ends even if Close fails
 }

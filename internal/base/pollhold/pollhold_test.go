@@ -8,7 +8,7 @@ import (
 )
 
 func TestAPollAndAHoldExcludeEachOther(t *testing.T) {
-	f := File(filepath.Join(t.TempDir(), "hold"))
+	f := PollHold(filepath.Join(t.TempDir(), "hold"))
 	release, err := f.Hold()
 	if err != nil {
 		t.Fatal(err)

@@ -11,8 +11,8 @@ const prefix = "\nwalrelay sends "
 
 var line = regexp.MustCompile(prefix + `(\[.*\])`)
 
-// Parse returns the routes in a comment. A damaged line counts as none, and its connector writes it again.
-func Parse[Route any](comment string) (routes []Route, found bool) {
+// ParseRouteNote returns the routes in a comment. A damaged line counts as none, and its connector writes it again.
+func ParseRouteNote[Route any](comment string) (routes []Route, found bool) {
 	match := line.FindStringSubmatch(comment)
 	if match == nil || json.Unmarshal([]byte(match[1]), &routes) != nil {
 		return nil, false
@@ -20,8 +20,8 @@ func Parse[Route any](comment string) (routes []Route, found bool) {
 	return routes, true
 }
 
-// Replace returns the comment with other routes.
-func Replace[Route any](comment string, routes []Route) (string, error) {
+// ReplaceRouteNote returns the comment with other routes.
+func ReplaceRouteNote[Route any](comment string, routes []Route) (string, error) {
 	list, err := json.Marshal(routes)
 	return line.ReplaceAllString(comment, "") + prefix + string(list), err
 }

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Hidden stands for a value.
-const Hidden = "(hidden)"
+// HiddenValue stands for a value.
+const HiddenValue = "(hidden)"
 
 // A message may be cut off before the end of a value.
 const (
@@ -33,27 +33,27 @@ var (
 	harmlessClasses = strings.Fields("08 0A 25 26 28 3D 3F 40 42 53 54 55 57 58 XX")
 )
 
-// Hide is for a message about a row. In addition to HideKnown, it hides all that is quoted and is no name.
-func Hide(text string) string {
-	return quoted.ReplaceAllStringFunc(HideKnown(text), func(match string) string {
+// HideValues is for a message about a row. In addition to HideKnownValues, it hides all that is quoted and is no name.
+func HideValues(text string) string {
+	return quoted.ReplaceAllStringFunc(HideKnownValues(text), func(match string) string {
 		word := quoted.FindStringSubmatch(match)[1]
 		if slices.Contains(nouns, strings.TrimSpace(word)) {
 			return match
 		}
-		return word + Hidden
+		return word + HiddenValue
 	})
 }
 
-// HideKnown is for any message. It hides what is announced as an event's id or as values, and leaves only the SQLSTATE
-// of those errors of PostgreSQL that may have a value.
-func HideKnown(text string) string {
-	text = announced.ReplaceAllString(text, "${1}"+Hidden)
+// HideKnownValues is for any message. It hides what is announced as an event's id or as values, and leaves only the
+// SQLSTATE of those errors of PostgreSQL that may have a value.
+func HideKnownValues(text string) string {
+	text = announced.ReplaceAllString(text, "${1}"+HiddenValue)
 	return serverError.ReplaceAllStringFunc(text, func(match string) string {
 		parts := serverError.FindStringSubmatch(match)
 		before, state, class := parts[1], parts[2], parts[3]
 		if slices.Contains(harmlessClasses, class) {
 			return match
 		}
-		return severity.FindString(before) + Hidden + state
+		return severity.FindString(before) + HiddenValue + state
 	})
 }

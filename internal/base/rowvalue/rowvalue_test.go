@@ -13,14 +13,14 @@ func TestValuesAreHiddenAndNamesStay(t *testing.T) {
 		{`read t: 错误: ada (SQLSTATE 22P02)`, `(hidden) (SQLSTATE 22P02)`},
 		{denied + `; FEHLER: ada (SQLSTATE 23514)`, denied + `; FEHLER: (hidden) (SQLSTATE 23514)`},
 	} {
-		if got := Hide(c.text); got != c.want || Hide(got) != got {
+		if got := HideValues(c.text); got != c.want || HideValues(got) != got {
 			t.Errorf("%s:\ngot  %s\nwant %s", c.text, got, c.want)
 		}
 	}
 }
 
 func TestOtherMessagesKeepTheirQuotes(t *testing.T) {
-	got := HideKnown(`such as event "7" (values found: "a", "b"); run ALTER TABLE "T" or write {"*.*": keep}`)
+	got := HideKnownValues(`such as event "7" (values found: "a", "b"); run ALTER TABLE "T" or write {"*.*": keep}`)
 	if want := `such as event (hidden) (values found: (hidden)); run ALTER TABLE "T" or write {"*.*": keep}`; got != want {
 		t.Errorf("got %s", got)
 	}

@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// UUID is the category of the type uuid. The other categories are those of pg_type.typcategory.
-const UUID = "uuid"
+// CategoryUUID is the category of the type uuid. The other categories are those of pg_type.typcategory.
+const CategoryUUID = "uuid"
 
 // CategorySQL is the category of t, a row of pg_type. A domain has the output function of its base type.
-const CategorySQL = `CASE WHEN t.typoutput = 'pg_catalog.uuid_out'::regproc THEN '` + UUID +
+const CategorySQL = `CASE WHEN t.typoutput = 'pg_catalog.uuid_out'::regproc THEN '` + CategoryUUID +
 	`' ELSE t.typcategory::text END`
 
 const secretNumber = `cv[vc]2?|ssn|pan|pin|iban|credit_?card|(card|cc|social_security)_?(number|num|no)`
@@ -20,8 +20,8 @@ const secretNumber = `cv[vc]2?|ssn|pan|pin|iban|credit_?card|(card|cc|social_sec
 // These names must not grow: lineage.Secrets.WasSent assumes that every release has withheld them. A new name belongs
 // in tableRules, so that a connector which has sent such a column is refused until its file decides about it.
 var (
-	wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])`)
-	separators   = regexp.MustCompile(`[^\pL\pN]+`)
+	wordBoundary   = regexp.MustCompile(`([a-z0-9])([A-Z])`)
+	wordSeparators = regexp.MustCompile(`[^\pL\pN]+`)
 	// secretName matches the end of a name, so that password_hash matches and password_algorithm does not.
 	secretName = regexp.MustCompile(`(^|_)(pass(word|wd|phrase|code)s?|pwd?|secrets?|token|salt|credentials?|[ht]?otp|` +
 		`(api|access|auth|client|hmac|master|private|secret|session|signing|encryption)_?keys?|` +
@@ -77,41 +77,41 @@ func (r tableRule) matchesColumn(column string) bool {
 	return !isExcepted && r.column.MatchString(column)
 }
 
-// Looks reports whether a column counts as a secret. category is that of its type; see CategorySQL.
-func Looks(table, column, category string) bool {
+// LooksSecret reports whether a column counts as a secret. category is that of its type; see CategorySQL.
+func LooksSecret(table, column, category string) bool {
 	switch category {
 	case "B", "D", "E", "T": // a boolean, time, enum or interval, such as has_password
 		return false
 	case "N":
 		return secretNumberName.MatchString(words(column))
 	}
-	return Matches(column) || MatchesInTable(table, column, category)
+	return IsSecretName(column) || IsSecretInTable(table, column, category)
 }
 
-// MatchesInTable reports whether a column looks like a secret that Matches does not know, such as api_keys.value,
+// IsSecretInTable reports whether a column looks like a secret that IsSecretName does not know, such as api_keys.value,
 // sessions.id or audit_log.changes.
-func MatchesInTable(table, column, category string) bool {
+func IsSecretInTable(table, column, category string) bool {
 	if slices.Contains([]string{"B", "D", "E", "N", "T"}, category) {
 		return false
 	}
 	table, column = words(table), words(column)
 	return slices.ContainsFunc(tableRules, func(r tableRule) bool {
-		if r.notUUID && category == UUID {
+		if r.notUUID && category == CategoryUUID {
 			return false
 		}
 		return r.matchesColumn(column) && r.table.MatchString(table)
 	})
 }
 
-// MayMatch reports whether a column of this name would look like a secret in some table, with some type.
-func MayMatch(column string) bool {
+// MayBeSecret reports whether a column of this name would look like a secret in some table, with some type.
+func MayBeSecret(column string) bool {
 	name := words(column)
-	return Matches(column) || slices.ContainsFunc(tableRules, func(r tableRule) bool { return r.matchesColumn(name) })
+	return IsSecretName(column) || slices.ContainsFunc(tableRules, func(r tableRule) bool { return r.matchesColumn(name) })
 }
 
-// Matches reports whether a column of some type would look like a secret under this name, in any table.
-func Matches(column string) bool { return secretName.MatchString(words(column)) }
+// IsSecretName reports whether a column of some type would look like a secret under this name, in any table.
+func IsSecretName(column string) bool { return secretName.MatchString(words(column)) }
 
 func words(name string) string {
-	return strings.ToLower(separators.ReplaceAllString(wordBoundary.ReplaceAllString(name, "${1}_$2"), "_"))
+	return strings.ToLower(wordSeparators.ReplaceAllString(wordBoundary.ReplaceAllString(name, "${1}_$2"), "_"))
 }

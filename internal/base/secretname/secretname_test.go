@@ -18,7 +18,7 @@ func TestASecretIsKnownByItsNameAndType(t *testing.T) {
 		{"B", "has_password", false},
 	} {
 		for column := range strings.SplitSeq(c.columns, ",") {
-			if Looks("users", column, c.category) != c.want {
+			if LooksSecret("users", column, c.category) != c.want {
 				t.Errorf("%s of category %s: want %t", column, c.category, c.want)
 			}
 		}
@@ -34,7 +34,7 @@ func TestAKeyOrValueIsASecretInATableOfTokens(t *testing.T) {
 	} {
 		for name := range strings.FieldsSeq(names) {
 			table, column, _ := strings.Cut(name, ".")
-			if MatchesInTable(table, column, "S") != want || MatchesInTable(table, column, "N") {
+			if IsSecretInTable(table, column, "S") != want || IsSecretInTable(table, column, "N") {
 				t.Errorf("%s: want %t as text, and false as a number", name, want)
 			}
 		}
@@ -53,8 +53,8 @@ func TestLoginsAndCopiesOfRowsAreSecrets(t *testing.T) {
 		{"U", "audit_log.changed versions.object_changes audits.audited_changes auditlog_logentry.changes", true},
 		{"U", "logged_actions.row_data record_version.old_record order_histories.before AuditLogs.OldValues", true},
 		{"A", "logged_actions.changed_fields post_revisions.modifications ChangeLog.diff", true},
-		{UUID, "verification.value users.api_key", true},
-		{UUID, "sessions.id session.session_id", false},
+		{CategoryUUID, "verification.value users.api_key", true},
+		{CategoryUUID, "sessions.id session.session_id", false},
 		{"N", "sessions.id price_history.old_value", false},
 		{"E", "status_history.new_value", false},
 		{"S", "payment_session.id payment_session.data sessions.title visits.session_id tokens.symbol", false},
@@ -63,7 +63,7 @@ func TestLoginsAndCopiesOfRowsAreSecrets(t *testing.T) {
 	} {
 		for name := range strings.FieldsSeq(c.columns) {
 			table, column, _ := strings.Cut(name, ".")
-			if Looks(table, column, c.category) != c.want || c.want && !MayMatch(column) {
+			if LooksSecret(table, column, c.category) != c.want || c.want && !MayBeSecret(column) {
 				t.Errorf("%s of category %s: want %t", name, c.category, c.want)
 			}
 		}

@@ -15,14 +15,14 @@ import (
 // memory is how much is kept without a file, and the size of a write.
 const memory = 64 << 10
 
-// MemoryLimit is how much all spools together may hold if the temporary directory is in memory. The kernel kills a
+// SpoolMemory is how much all spools together may hold if the temporary directory is in memory. The kernel kills a
 // process whose files there exceed its memory limit, and the same input would do so after each restart.
-const MemoryLimit = 32 << 20
+const SpoolMemory = 32 << 20
 
-// Limit returns how many of the wanted bytes the temporary directory may hold.
-func Limit(wanted int64) int64 {
-	if wanted > MemoryLimit && inMemory(os.TempDir()) {
-		return MemoryLimit
+// SpoolLimit returns how many of the wanted bytes the temporary directory may hold.
+func SpoolLimit(wanted int64) int64 {
+	if wanted > SpoolMemory && inMemory(os.TempDir()) {
+		return SpoolMemory
 	}
 	return wanted
 }

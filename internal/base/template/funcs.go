@@ -9,18 +9,18 @@ import (
 
 // Func is a function applied to a field.
 type Func struct {
-	Kind     Kind
+	Kind     FuncKind
 	From, To string
 }
 
-// Kind identifies a function.
-type Kind uint8
+// FuncKind identifies a function.
+type FuncKind uint8
 
 // The functions.
 const (
-	Lower   Kind = iota + 1 // lower: Unicode lower case
-	Replace                 // replace:From:To: replaces every occurrence; To may be empty
-	Default                 // default:To: used if the value so far is NULL or empty
+	FuncLower   FuncKind = iota + 1 // lower: Unicode lower case
+	FuncReplace                     // replace:From:To: replaces every occurrence; To may be empty
+	FuncDefault                     // default:To: used if the value so far is NULL or empty
 )
 
 // parseFunc parses one function with its arguments, name:arg:arg.
@@ -38,34 +38,34 @@ func parseFunc(text string) (Func, error) {
 		if len(args) != 0 {
 			return Func{}, fmt.Errorf("lower takes no argument, not %q; write {x|lower}", text)
 		}
-		return Func{Kind: Lower}, nil
+		return Func{Kind: FuncLower}, nil
 	case "replace":
 		if len(args) != 2 || args[0] == "" {
 			return Func{}, fmt.Errorf("replace takes a text and its replacement, not %q; "+
 				"write {x|replace:a:b}, with \\: for a colon", text)
 		}
-		return Func{Kind: Replace, From: args[0], To: args[1]}, nil
+		return Func{Kind: FuncReplace, From: args[0], To: args[1]}, nil
 	case "default":
 		if len(args) != 1 || args[0] == "" {
 			return Func{}, fmt.Errorf("default takes one text, not %q; write {x|default:y}, with \\: for a colon", text)
 		}
-		return Func{Kind: Default, To: args[0]}, nil
+		return Func{Kind: FuncDefault, To: args[0]}, nil
 	}
 	return Func{}, fmt.Errorf("unknown function %q; use lower, replace:a:b or default:y", pieces[0])
 }
 
-// Apply replaces dst[start:] with the result of funcs. Each function appends its output and then moves it over its
+// ApplyFuncs replaces dst[start:] with the result of funcs. Each function appends its output and then moves it over its
 // input, so no second buffer is needed.
-func Apply(dst []byte, start int, funcs []Func) []byte {
+func ApplyFuncs(dst []byte, start int, funcs []Func) []byte {
 	for i := range funcs {
 		f := &funcs[i]
 		end := len(dst)
 		switch f.Kind {
-		case Lower:
+		case FuncLower:
 			dst = appendLower(dst, start)
-		case Replace:
+		case FuncReplace:
 			dst = appendReplaced(dst, start, f.From, f.To)
-		case Default:
+		case FuncDefault:
 			if end == start {
 				dst = append(dst, f.To...)
 			}

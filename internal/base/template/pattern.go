@@ -27,7 +27,7 @@ func (p Pattern) Match(schema, table string) []string {
 // Template parses a template over the given fields and the pattern's groups, which are written $1, $2 and so on. In
 // the result, a group is a field named after its number.
 func (p Pattern) Template(source string, fields ...string) (Template, error) {
-	parsed, err := ParseFixed(source, fields...)
+	parsed, err := ParseFixedTemplate(source, fields...)
 	if err != nil {
 		return nil, err
 	}

@@ -17,8 +17,8 @@ type Part struct {
 	Funcs   []Func
 }
 
-// Parse parses source. Its errors do not repeat source.
-func Parse(source string) (Template, error) {
+// ParseTemplate parses source. Its errors do not repeat source.
+func ParseTemplate(source string) (Template, error) {
 	var t Template
 	for source != "" {
 		parse := parseLiteral
@@ -34,9 +34,9 @@ func Parse(source string) (Template, error) {
 	return t, nil
 }
 
-// ParseFixed is like Parse, but allows only the given fields and no functions.
-func ParseFixed(source string, fields ...string) (Template, error) {
-	t, err := Parse(source)
+// ParseFixedTemplate is like ParseTemplate, but allows only the given fields and no functions.
+func ParseFixedTemplate(source string, fields ...string) (Template, error) {
+	t, err := ParseTemplate(source)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (t Template) Expand(values map[string]string) string {
 			continue
 		}
 		start := len(text)
-		text = Apply(append(text, values[p.Field]...), start, p.Funcs)
+		text = ApplyFuncs(append(text, values[p.Field]...), start, p.Funcs)
 	}
 	return string(text)
 }

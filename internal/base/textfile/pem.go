@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// CertPool reads a PEM file of certificates, or the files *.crt and *.pem of a directory.
-func CertPool(path string) (*x509.CertPool, error) {
+// ReadCertPool reads a PEM file of certificates, or the files *.crt and *.pem of a directory.
+func ReadCertPool(path string) (*x509.CertPool, error) {
 	read, remedy := readPEM, "use a file that does"
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		read, remedy = readPEMDir, "only its files *.crt and *.pem are read"
@@ -48,8 +48,8 @@ func readPEMDir(dir string) (bundle []byte, err error) {
 	return bundle, nil
 }
 
-// KeyPair reads a certificate and its key from PEM files.
-func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
+// ReadKeyPair reads a certificate and its key from PEM files.
+func ReadKeyPair(certPath, keyPath string) (tls.Certificate, error) {
 	cert, err := readPEM(certPath)
 	if err != nil {
 		return tls.Certificate{}, err
@@ -68,6 +68,6 @@ func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
 // readPEM also removes the byte order marks inside a bundle. The parser would silently skip the block after one. It
 // also needs line feeds.
 func readPEM(path string) ([]byte, error) {
-	data, err := ReadRaw(path, Large) // the text between the blocks may have any encoding
-	return []byte(strings.NewReplacer("\uFEFF", "", "\r\n", "\n", "\r", "\n").Replace(string(Decode(data)))), err
+	data, err := ReadRawFile(path, LargeFile) // the text between the blocks may have any encoding
+	return []byte(strings.NewReplacer("\uFEFF", "", "\r\n", "\n", "\r", "\n").Replace(string(DecodeText(data)))), err
 }

@@ -15,32 +15,32 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Limits for Read and ReadRaw, in bytes.
+// Limits for ReadTextFile and ReadRawFile, in bytes.
 const (
-	Small  = 1 << 20  // a secret
-	Medium = 2 << 20  // Debezium's options; by default, Kafka Connect stores at most 1 MiB for a connector
-	Large  = 16 << 20 // a configuration, a migration or certificates
+	SmallFile = 1 << 20  // a secret
+	Medium    = 2 << 20  // Debezium's options; by default, Kafka Connect stores at most 1 MiB for a connector
+	LargeFile = 16 << 20 // a configuration, a migration or certificates
 )
 
-// ErrNotUTF8 is Read's error for a file in another encoding. Such a file would be misread: a changed name hides no
-// column, and UTF-16 without a byte order mark has no recognizable word.
+// ErrNotUTF8 is ReadTextFile's error for a file in another encoding. Such a file would be misread: a changed name hides
+// no column, and UTF-16 without a byte order mark has no recognizable word.
 var ErrNotUTF8 = errors.New("is not UTF-8 text; save the file as UTF-8")
 
-// Read returns the text of a file, as Decode does. It refuses what is not UTF-8 afterwards.
-func Read(path string, limit int64) ([]byte, error) {
-	data, err := ReadRaw(path, limit)
+// ReadTextFile returns the text of a file, as DecodeText does. It refuses what is not UTF-8 afterwards.
+func ReadTextFile(path string, limit int64) ([]byte, error) {
+	data, err := ReadRawFile(path, limit)
 	if err != nil {
 		return nil, err
 	}
-	text := Decode(data)
+	text := DecodeText(data)
 	if line := InvalidLine(text); line > 0 {
 		return nil, fmt.Errorf("line %d of %s %w", line, path, ErrNotUTF8)
 	}
 	return text, nil
 }
 
-// ReadRaw returns the bytes of a file. It stops reading at limit. The error is a *fs.PathError.
-func ReadRaw(path string, limit int64) ([]byte, error) {
+// ReadRawFile returns the bytes of a file. It stops reading at limit. The error is a *fs.PathError.
+func ReadRawFile(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -53,9 +53,9 @@ func ReadRaw(path string, limit int64) ([]byte, error) {
 	return data, err
 }
 
-// Decode removes a leading byte order mark, and converts the text to UTF-8 if the mark is that of UTF-16. It keeps all
-// other bytes.
-func Decode(data []byte) []byte {
+// DecodeText removes a leading byte order mark, and converts the text to UTF-8 if the mark is that of UTF-16. It keeps
+// all other bytes.
+func DecodeText(data []byte) []byte {
 	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), data) // cannot fail: bad UTF-16 becomes U+FFFD
 	return text
 }

@@ -28,7 +28,7 @@ func TestReadAcceptsUTF8AndMarkedUTF16(t *testing.T) {
 		if err := os.WriteFile(path, []byte(data), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		text, err := Read(path, Small)
+		text, err := ReadTextFile(path, SmallFile)
 		got := string(text)
 		if err != nil {
 			got = strings.ReplaceAll(err.Error(), path, "FILE")
@@ -40,7 +40,7 @@ func TestReadAcceptsUTF8AndMarkedUTF16(t *testing.T) {
 }
 
 func TestAnEndlessFileIsNotReadToItsEnd(t *testing.T) {
-	if _, err := Read("/dev/zero", Small); err == nil || !strings.Contains(err.Error(), "larger than 1MiB") {
+	if _, err := ReadTextFile("/dev/zero", SmallFile); err == nil || !strings.Contains(err.Error(), "larger than 1MiB") {
 		t.Error(err)
 	}
 }
@@ -58,10 +58,10 @@ func TestPEM(t *testing.T) {
 		return path
 	}
 	cert := write("CERTIFICATE", server.Certificate().Raw)
-	if _, err := CertPool(cert); err != nil {
+	if _, err := ReadCertPool(cert); err != nil {
 		t.Error(err)
 	}
-	_, err := KeyPair(cert, write("ENCRYPTED PRIVATE KEY", []byte("x")))
+	_, err := ReadKeyPair(cert, write("ENCRYPTED PRIVATE KEY", []byte("x")))
 	if err == nil || !strings.Contains(err.Error(), "is encrypted") {
 		t.Error(err)
 	}
@@ -79,14 +79,14 @@ func TestCertPoolReadsADirectory(t *testing.T) {
 		}
 	}
 	write("ca.crt.retired")
-	if _, err := CertPool(dir); err == nil || !strings.Contains(err.Error(), "*.crt and *.pem") {
+	if _, err := ReadCertPool(dir); err == nil || !strings.Contains(err.Error(), "*.crt and *.pem") {
 		t.Errorf("a directory without certificates: %v", err)
 	}
 	write("ca.crt")
 	if err := os.Symlink("..data/ca-old.crt", filepath.Join(dir, "ca-old.crt")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := CertPool(dir); err != nil {
+	if _, err := ReadCertPool(dir); err != nil {
 		t.Errorf("a directory with a link to a removed file: %v", err)
 	}
 }

@@ -14,8 +14,8 @@ const yamlMarks = ",:-?[{#"
 // CheckYAML returns an error if parsing a text could take too much memory. The parser has no limit of its own, and
 // needs over 150 bytes for a value that takes two in the text. So the size of the text alone is no measure.
 func CheckYAML(text []byte) error {
-	if len(text) > Large {
-		return fmt.Errorf("the file is larger than %dMiB", Large>>20)
+	if len(text) > LargeFile {
+		return fmt.Errorf("the file is larger than %dMiB", LargeFile>>20)
 	}
 	marks := 0
 	for _, mark := range []byte(yamlMarks) {

@@ -12,18 +12,18 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// Allows reports whether Kafka allows a character in a topic name.
-func Allows(r rune) bool {
+// TopicAllows reports whether Kafka allows a character in a topic name.
+func TopicAllows(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-'
 }
 
-// Segment converts a schema or table name for use in a topic name. A name with only valid characters is
+// TopicSegment converts a schema or table name for use in a topic name. A name with only valid characters is
 // unchanged. Any other name is transliterated, and followed by a dash and the first 8 hex digits of its SHA-256.
 // Names with the same transliteration thus get different topics.
 //
 // The result for a name must never change, or the table would move to another topic.
-func Segment(name string) string {
-	if clean := strings.IndexFunc(name, func(r rune) bool { return !Allows(r) }) < 0; clean {
+func TopicSegment(name string) string {
+	if clean := strings.IndexFunc(name, func(r rune) bool { return !TopicAllows(r) }) < 0; clean {
 		return name
 	}
 	var b strings.Builder
@@ -43,7 +43,7 @@ func Segment(name string) string {
 // transliterate writes r using only valid topic characters. Latin, Greek and Cyrillic letters become their usual
 // ASCII spelling. Other letters become their code point, and everything else an underscore.
 func transliterate(b *strings.Builder, r rune) {
-	if Allows(r) {
+	if TopicAllows(r) {
 		b.WriteRune(r)
 		return
 	}
@@ -57,7 +57,7 @@ func transliterate(b *strings.Builder, r rune) {
 	}
 	base, _ := utf8.DecodeRuneInString(norm.NFD.String(string(r)))
 	switch {
-	case base != r && Allows(base): // a letter with an accent
+	case base != r && TopicAllows(base): // a letter with an accent
 		b.WriteRune(base)
 	case base != r && latin[unicode.ToLower(base)] != "":
 		transliterate(b, base)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Width is the limit for a line. Only a single word, name or string can exceed it.
-const Width = 120
+// LineWidth is the limit for a line. Only a single word, name or string can exceed it.
+const LineWidth = 120
 
 // shortest is the length below which a line is not broken for the sake of a better place.
 const shortest = 40
@@ -16,13 +16,13 @@ const shortest = 40
 // sqlWord matches a line break, or a word with the spaces before it. Strings, quoted names and comments are not split.
 var sqlWord = regexp.MustCompile(`(?s) *\n| *(?:--[^\n]*|\bE'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|[^ \n])+`)
 
-// SQL breaks long lines between words. It takes what is in dollar quotes for code, so it is only for walrelay's own
+// WrapSQL breaks long lines between words. It takes what is in dollar quotes for code, so it is only for walrelay's own
 // statements, in which a user's text is a quoted name or string.
-func SQL(sql string) string {
+func WrapSQL(sql string) string {
 	var lines, words []string
 	for _, word := range sqlWord.FindAllString(sql+"\n", -1) {
 		if strings.TrimLeft(word, " ") == "\n" {
-			lines, words = append(lines, fill(words, Width-len(";"), sqlRank)), nil
+			lines, words = append(lines, fill(words, LineWidth-len(";"), sqlRank)), nil
 		} else {
 			words = append(words, word)
 		}
@@ -43,8 +43,8 @@ func OneLine(sql string) string {
 
 var textWord = regexp.MustCompile(` *[^ ]+`)
 
-// Text breaks the lines that are longer than width, if possible after a clause.
-func Text(text string, width int) string {
+// Wrap breaks the lines that are longer than width, if possible after a clause.
+func Wrap(text string, width int) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
 		lines[i] = fill(textWord.FindAllString(line, -1), width, textRank)
@@ -63,8 +63,9 @@ const (
 var proseWord = regexp.MustCompile(` *(?:[^ ]+ +)??(?:fix: +)*(?:` + codeStart + `)` + restOfClause +
 	`| *(?:"[^"]*"|[^ ])+`)
 
-// Prose returns text after a label, as lines that are all indented as far. It fills them to width, unless that is 0.
-func Prose(label, text string, width int) string {
+// WrapProse returns text after a label, as lines that are all indented as far. It fills them to width, unless that
+// is 0.
+func WrapProse(label, text string, width int) string {
 	lines, anywhere := strings.Split(text, "\n"), func(_, _ string) int { return 0 }
 	for i, line := range lines {
 		if width > 0 {

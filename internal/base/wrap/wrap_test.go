@@ -11,12 +11,12 @@ func TestSQLBreaksNoStringNameOrComment(t *testing.T) {
 	} {
 		sql := "SELECT" + strings.Repeat(" "+part+",", 50) + " 1"
 		const comment = "-- it's a comment; a long one\n"
-		got := SQL(comment + sql)
+		got := WrapSQL(comment + sql)
 		if strings.Count(got, part) != 50 || OneLine(strings.TrimPrefix(got, comment)) != sql {
 			t.Errorf("%s has changed:\n%s", part, got)
 		}
 		for line := range strings.Lines(got) {
-			if len(line) > Width {
+			if len(line) > LineWidth {
 				t.Errorf("too long: %s", line)
 			}
 		}
@@ -25,7 +25,7 @@ func TestSQLBreaksNoStringNameOrComment(t *testing.T) {
 
 func TestTextBreaksAfterAClause(t *testing.T) {
 	const first, second = "choose what the disk of this server can hold,", "then run SELECT pg_reload_conf()\n\n  - a"
-	if got := Text(first+" "+second, 60); got != first+"\n  "+second {
+	if got := Wrap(first+" "+second, 60); got != first+"\n  "+second {
 		t.Error(got)
 	}
 }

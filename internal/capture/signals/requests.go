@@ -11,21 +11,21 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// Read is a table that a signal names.
-type Read struct {
+// SignalRead is a table that a signal names.
+type SignalRead struct {
 	snapshot.Table
 	Condition string // not checked yet; empty for all rows
 }
 
-// Matcher reports whether match accepts the name of a table, or that of a table that it is a partition of.
-type Matcher func(t snapshot.Table, match func(schema, table string) bool) bool
+// SignalMatcher reports whether match accepts the name of a table, or that of a table that it is a partition of.
+type SignalMatcher func(t snapshot.Table, match func(schema, table string) bool) bool
 
 // NamesTables reports whether the signal applies only to certain tables.
 func (s Signal) NamesTables() bool { return len(s.tables) > 0 }
 
 // Resolve finds the signal's tables among the captured ones. As in Debezium, a name without a table does not affect
 // the others; it is returned as a problem.
-func (s Signal) Resolve(captured []snapshot.Table, matches Matcher) (reads []Read, problems []error) {
+func (s Signal) Resolve(captured []snapshot.Table, matches SignalMatcher) (reads []SignalRead, problems []error) {
 	used := make([]bool, len(s.tables))
 	for _, t := range captured {
 		named := false
@@ -37,11 +37,11 @@ func (s Signal) Resolve(captured []snapshot.Table, matches Matcher) (reads []Rea
 		if !named {
 			continue
 		}
-		read, ok := Read{Table: t}, true
+		read, ok := SignalRead{Table: t}, true
 		if i := slices.IndexFunc(s.conditions, func(c condition) bool { return matches(t, c.tables.match) }); i >= 0 {
 			read.Condition = s.conditions[i].filter
 			if s.blocking { // its filter is a whole statement
-				read.Condition, ok = sqlcond.OfSelect(read.Condition, t.Schema, t.Name)
+				read.Condition, ok = sqlcond.ConditionOfSelect(read.Condition, t.Schema, t.Name)
 			}
 		}
 		if ok {
@@ -58,7 +58,7 @@ func (s Signal) Resolve(captured []snapshot.Table, matches Matcher) (reads []Rea
 	}
 	// A misspelled table in a condition must not turn a small read into one of all rows.
 	for _, c := range s.conditions {
-		if slices.ContainsFunc(reads, func(r Read) bool { return r.Condition == "" }) && s.Type == Execute &&
+		if slices.ContainsFunc(reads, func(r SignalRead) bool { return r.Condition == "" }) && s.Type == SignalExecute &&
 			!slices.ContainsFunc(captured, func(t snapshot.Table) bool { return matches(t, c.tables.match) }) {
 			return nil, append(problems, fmt.Errorf("the condition for %q applies to none of the captured tables",
 				c.tables.text))
@@ -74,13 +74,13 @@ const (
 )
 
 // Requests returns the requests for a signal and its checked reads. Tables with equal conditions share one.
-func (s Signal) Requests(reads []Read, now time.Time) (list []checkpoint.Request, err error) {
+func (s Signal) Requests(reads []SignalRead, now time.Time) (list []checkpoint.Request, err error) {
 	add := func(condition string) int {
 		r := checkpoint.Request{ID: checkpoint.NewRequestID(now), Where: condition, At: now}
 		if s.Action != "" {
 			r = checkpoint.NewControl(s.Action, nil, now)
 		}
-		r.ID = policy.Signal.ID(r.ID)
+		r.ID = policy.BySignal.ID(r.ID)
 		list = append(list, r)
 		return len(list) - 1
 	}
@@ -106,13 +106,13 @@ func (s Signal) Requests(reads []Read, now time.Time) (list []checkpoint.Request
 // Spares reports whether a control request leaves a read alone. As in Debezium, stop-snapshot ends only reads that
 // somebody has requested. Without a first snapshot or an automatic re-read, the topic would be wrong.
 func Spares(r checkpoint.Request, read checkpoint.TableProgress) bool {
-	return r.Action == checkpoint.ActionCancel && policy.RequesterOf(&r) == policy.Signal &&
+	return r.Action == checkpoint.ActionCancel && policy.RequesterOf(&r) == policy.BySignal &&
 		!policy.RequesterOf(read.Request).IsUser()
 }
 
-// Queue holds the requests of signals until they have been read back from the checkpoint topic. The zero value is
+// SignalQueue holds the requests of signals until they have been read back from the checkpoint topic. The zero value is
 // empty.
-type Queue struct {
+type SignalQueue struct {
 	unwritten []queued // in the order of the stream
 	unread    map[string]bool
 }
@@ -124,19 +124,19 @@ type queued struct {
 }
 
 // Add queues the requests of the signal in a change.
-func (q *Queue) Add(commit checkpoint.LSN, seq uint64, requests []checkpoint.Request) {
+func (q *SignalQueue) Add(commit checkpoint.LSN, seq uint64, requests []checkpoint.Request) {
 	for _, r := range requests {
 		q.unwritten = append(q.unwritten, queued{r, commit, seq})
 	}
 }
 
 // Due reports whether a request needs a checkpoint, once the stream has sent everything up to received.
-func (q *Queue) Due(received checkpoint.LSN) bool {
+func (q *SignalQueue) Due(received checkpoint.LSN) bool {
 	return len(q.unwritten) > 0 && q.unwritten[0].commit < received
 }
 
 // Checkpoint adds the requests of the signals that the position of cp has passed.
-func (q *Queue) Checkpoint(cp *checkpoint.Checkpoint) {
+func (q *SignalQueue) Checkpoint(cp *checkpoint.Checkpoint) {
 	for len(q.unwritten) > 0 {
 		r := q.unwritten[0]
 		if !cp.Position.HasTransaction(r.commit) && r.seq >= cp.Position.Skip(r.commit) {
@@ -150,11 +150,11 @@ func (q *Queue) Checkpoint(cp *checkpoint.Checkpoint) {
 }
 
 // Loaded records that requests were read from the checkpoint topic.
-func (q *Queue) Loaded(requests []checkpoint.Request) {
+func (q *SignalQueue) Loaded(requests []checkpoint.Request) {
 	for _, r := range requests {
 		delete(q.unread, r.ID)
 	}
 }
 
 // Empty reports whether all requests have been read back.
-func (q *Queue) Empty() bool { return len(q.unwritten)+len(q.unread) == 0 }
+func (q *SignalQueue) Empty() bool { return len(q.unwritten)+len(q.unread) == 0 }

@@ -19,8 +19,8 @@ import (
 
 // The types of signals that are not controls.
 const (
-	Execute = "execute-snapshot"
-	Log     = "log"
+	SignalExecute = "execute-snapshot"
+	SignalLog     = "log"
 )
 
 // maxData limits a signal's data. The column of Debezium's table has 2,048 characters.
@@ -30,7 +30,7 @@ const maxData = 64 << 10
 type Signal struct {
 	ID, Type string
 	Action   checkpoint.Action // empty unless it stops, pauses or resumes
-	Message  string            // of Log
+	Message  string            // of SignalLog
 
 	tables     []pattern
 	conditions []condition
@@ -45,8 +45,8 @@ type condition struct {
 // IsWatermark reports whether Debezium wrote the row for itself, around a chunk of an incremental snapshot.
 func (s Signal) IsWatermark() bool { return strings.HasPrefix(s.Type, "snapshot-window-") }
 
-// Parse reads an inserted row. With an error, the result still has the ID and type, if the row has them.
-func Parse(c *replication.Change) (s Signal, err error) {
+// ParseSignal reads an inserted row. With an error, the result still has the ID and type, if the row has them.
+func ParseSignal(c *replication.Change) (s Signal, err error) {
 	var texts [3]string
 	for i, name := range []string{"id", "type", "data"} {
 		at := slices.IndexFunc(c.Relation.Columns, func(c replication.Column) bool { return c.Name == name })
@@ -66,7 +66,7 @@ func Parse(c *replication.Change) (s Signal, err error) {
 	case "stop-snapshot":
 		s.Action = checkpoint.ActionCancel
 		err = s.parseData(texts[2])
-	case Execute, Log:
+	case SignalExecute, SignalLog:
 		err = s.parseData(texts[2])
 	default:
 		if !s.IsWatermark() {
@@ -106,7 +106,7 @@ func (s *Signal) parseData(text string) error {
 		return errors.New("data has text after its JSON object")
 	case d.Type != "" && !s.blocking && !strings.EqualFold(d.Type, "incremental"):
 		return fmt.Errorf("unknown snapshot type %q; write incremental or blocking", d.Type)
-	case s.Type == Execute && len(d.Collections) == 0:
+	case s.Type == SignalExecute && len(d.Collections) == 0:
 		return errors.New(`data names no table; write {"data-collections": ["public.orders"]}`)
 	}
 	for _, collection := range d.Collections {

@@ -19,7 +19,7 @@ func requestsOf(kind, data string) ([]checkpoint.Request, error) {
 		c.Relation.Columns = append(c.Relation.Columns, replication.Column{Name: column[0]})
 		c.New = append(c.New, replication.Value{Kind: replication.ValueText, Text: []byte(column[1])})
 	}
-	s, err := Parse(c)
+	s, err := ParseSignal(c)
 	if err != nil {
 		return nil, err
 	}
@@ -36,22 +36,22 @@ func requestsOf(kind, data string) ([]checkpoint.Request, error) {
 
 func TestSignalsBecomeRequests(t *testing.T) {
 	for _, c := range []struct{ kind, data, want, problem string }{
-		{Execute, `{"data-collections": ["public.*"], "type": "INCREMENTAL", "surrogate-key": "n",
+		{SignalExecute, `{"data-collections": ["public.*"], "type": "INCREMENTAL", "surrogate-key": "n",
 			"additional-conditions": [{"data-collection": "public.B", "filter": "id > 1"}]}`,
 			"[public.a public.C (old];[public.b]id > 1;", ""},
-		{Execute, `{"data-collections": ["\"public\".\"C (old\""]}`, "[public.C (old];", ""},
-		{Execute, `{"data-collections": ["public.a"], "additional-condition": "n = 1"}`, "[public.a]n = 1;", ""},
-		{Execute, `{"data-collections": ["public.a", "public.b"], "type": "blocking", "additional-conditions": [
+		{SignalExecute, `{"data-collections": ["\"public\".\"C (old\""]}`, "[public.C (old];", ""},
+		{SignalExecute, `{"data-collections": ["public.a"], "additional-condition": "n = 1"}`, "[public.a]n = 1;", ""},
+		{SignalExecute, `{"data-collections": ["public.a", "public.b"], "type": "blocking", "additional-conditions": [
 			{"data-collection": "public.[ab]", "filter": "SELECT * FROM public.a WHERE n = 1"}]}`,
 			"[public.a]n = 1;", "SELECT * FROM public.b WHERE"},
-		{Execute, `{"data-collections": ["public.a", "public.outbox"]}`, "[public.a];", "only outbox tables"},
-		{Execute, `{"data-collections": ["public.a"], "additional-conditions": [
+		{SignalExecute, `{"data-collections": ["public.a", "public.outbox"]}`, "[public.a];", "only outbox tables"},
+		{SignalExecute, `{"data-collections": ["public.a"], "additional-conditions": [
 			{"data-collection": "public.typo", "filter": "n = 1"}]}`, "", "applies to none"}, // not a read of all rows
-		{Execute, `{"data-collections": []}`, "", "names no table"},
-		{Execute, `{"data-collections": ["public.a"], "additional_conditions": []}`, "", "unknown field"},
-		{Execute, `{"data-collections": ["public.a"]} {}`, "", "text after"},
-		{Execute, `{"data-collections": ["public.a"], "additional-conditions": [{"filter": "x"}]}`, "", "needs a data-"},
-		{Execute, strings.Repeat(" ", maxData+1), "", "more than"},
+		{SignalExecute, `{"data-collections": []}`, "", "names no table"},
+		{SignalExecute, `{"data-collections": ["public.a"], "additional_conditions": []}`, "", "unknown field"},
+		{SignalExecute, `{"data-collections": ["public.a"]} {}`, "", "text after"},
+		{SignalExecute, `{"data-collections": ["public.a"], "additional-conditions": [{"filter": "x"}]}`, "", "needs a data-"},
+		{SignalExecute, strings.Repeat(" ", maxData+1), "", "more than"},
 		{"stop-snapshot", ``, "cancel[];", ""},
 		{"stop-snapshot", `{"data-collections": ["public.b"]}`, "cancel[public.b];", ""},
 		{"stop-snapshot", `{"data-collections": ["public.typo"]}`, "", "matches no"}, // not a stop of all
@@ -72,7 +72,7 @@ func TestSignalsBecomeRequests(t *testing.T) {
 
 func TestAStopSignalEndsOnlyRequestedReads(t *testing.T) {
 	stops, _ := requestsOf("stop-snapshot", "")
-	reads, _ := requestsOf(Execute, `{"data-collections": ["public.a"]}`)
+	reads, _ := requestsOf(SignalExecute, `{"data-collections": ["public.a"]}`)
 	first, requested := checkpoint.TableProgress{}, checkpoint.TableProgress{Request: &reads[0]}
 	repair := checkpoint.TableProgress{Request: &checkpoint.Request{ID: checkpoint.RereadPrefix + "1"}}
 	if !Spares(stops[0], first) || !Spares(stops[0], repair) || Spares(stops[0], requested) ||
@@ -82,7 +82,7 @@ func TestAStopSignalEndsOnlyRequestedReads(t *testing.T) {
 }
 
 func TestARequestIsWrittenWithThePositionAfterItsSignal(t *testing.T) {
-	var q Queue
+	var q SignalQueue
 	q.Add(100, 2, []checkpoint.Request{{ID: "a"}})
 	q.Add(100, 3, []checkpoint.Request{{ID: "b"}})
 	if q.Due(100) || !q.Due(108) {

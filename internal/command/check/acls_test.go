@@ -18,11 +18,11 @@ func TestWithIAMTheRemedyIsAPolicy(t *testing.T) {
 	}
 	defer client.Close()
 	k := cluster{section: section{area: areaKafka}, client: client}
-	need := k.aclFor("outbox.event."+probeSuffix, rights.Read)
+	need := k.aclFor("outbox.event."+probeSuffix, rights.OpRead)
 	k.addNeed("event-topics-unreadable", eventReaders, need)
 	const want = `{"Effect": "Allow", "Action": ["kafka-cluster:DescribeTopic", "kafka-cluster:ReadData"], ` +
 		`"Resource": "arn:aws:kafka:REGION:ACCOUNT:topic/CLUSTER/*/outbox.event.*"}`
-	refusal := k.principal().Refuse("reset", []rights.Need{need})
+	refusal := k.principal().Refuse("reset", []rights.ACLNeed{need})
 	for _, text := range []string{k.found.Format(80), k.found.KafkaScript(), refusal.Error()} {
 		if !strings.Contains(text, want) || strings.Contains(text, "kafka-acls") {
 			t.Errorf("want only the statement %s in:\n%s", want, text)

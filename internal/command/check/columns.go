@@ -45,7 +45,7 @@ func (d *database) listColumns(ctx context.Context) (list []TableColumns, err er
 		return nil, nil
 	}
 	oids := replication.OIDs(d.preview.Tables)
-	defer pertable.Together(d.conn, oids)()
+	defer pertable.ReadTogether(d.conn, oids)()
 	all, err := survey.ReadSecrets(ctx, d.conn, oids)
 	if err != nil {
 		return nil, err

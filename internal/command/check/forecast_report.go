@@ -51,7 +51,7 @@ func (t *trial) reportForecast(ctx context.Context, k *cluster) {
 func (t *trial) reportAttached(table snapshot.Table, names []string) {
 	switch {
 	case len(names) == 0:
-	case policy.Decide(policy.Attached, t.newWork(table).facts).Reads():
+	case policy.Decide(policy.OriginAttached, t.newWork(table).facts).Reads():
 		t.add("migration-partitions-read", OK, "table %s gets partitions whose rows will be read, which sends %s: %s",
 			table, aboutRows(sumRows(t.forecast.sizes, names)), list(names))
 	default:
@@ -76,7 +76,7 @@ func (t *trial) reportRemoved(table snapshot.Table, lost, suspects []string) {
 		t.add("migration-partitions-kept", OK,
 			"table %s loses rows that its topic is set to keep, those of %s", table, list(kept))
 	}
-	state, err := auditstate.ParseState(t.facts.Checkpoint.Members[table.String()].Audit)
+	state, err := auditstate.ParseAuditState(t.facts.Checkpoint.Members[table.String()].Audit)
 	hasKeptRows := len(kept) > 0 || err != nil || !state.Kept.IsZero()
 	switch w := t.newWork(table); {
 	case len(names) == 0:
@@ -84,7 +84,7 @@ func (t *trial) reportRemoved(table snapshot.Table, lost, suspects []string) {
 		t.add("migration-partitions-stay", Warning, "table %s loses rows that will stay in its topic, those of %s; "+
 			"their deletes will wait for approval, because the topic keeps other rows on purpose", table, list(names))
 	case w.facts.Keyed:
-		w.cause = policy.Partition
+		w.cause = policy.CausePartition
 		if gone := sumRows(t.forecast.formerSizes, names); w.rows+gone > 0 {
 			w.diff = &rowDiff{rows: w.rows, gone: max(gone, 1)}
 		}
@@ -132,7 +132,7 @@ func (t *trial) workFor(f membership.Finding) work {
 	w := t.newWork(t.forecast.table(f.OID))
 	w.cause, w.why = string(policy.CauseOf(f.Why)), f.Why
 	if f.InDoubt {
-		w.origin = policy.Doubted
+		w.origin = policy.OriginDoubted
 	}
 	keepsPartitions := t.facts.Checkpoint.Trees[f.OID] != nil &&
 		glob.Value(t.o.DroppedPartitions, f.Table) != partitions.Delete
@@ -150,7 +150,7 @@ func (t *trial) workFor(f membership.Finding) work {
 // differsUnwarned reports whether the audit has found differences, or a warning was dismissed. The next comparison
 // sends those rows too, whatever its cause. Kept partitions leave the same trace as a dismissal, and cause no record.
 func differsUnwarned(m checkpoint.Member, keepsPartitions bool) bool {
-	state, err := auditstate.ParseState(m.Audit)
+	state, err := auditstate.ParseAuditState(m.Audit)
 	dismissed := !state.Kept.IsZero() && !keepsPartitions
 	return err != nil || dismissed || len(state.Differences) > 0
 }

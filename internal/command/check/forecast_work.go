@@ -26,7 +26,7 @@ type work struct {
 
 // need returns what the connector's detectors would note.
 func (w work) need() tablestate.Need {
-	if w.origin == policy.Doubted {
+	if w.origin == policy.OriginDoubted {
 		return tablestate.Need{Cause: stale.InDoubt, Why: w.why}
 	}
 	return tablestate.Need{Cause: stale.Cause(w.cause), Why: w.why}
@@ -44,13 +44,13 @@ func (w work) describe() (status, text string) {
 	switch comparesFirst := w.comparesFirst(); {
 	case !w.facts.Wanted:
 		return Warning, "will be marked as stale, because its snapshots are off"
-	case !comparesFirst && w.origin == policy.Doubted:
+	case !comparesFirst && w.origin == policy.OriginDoubted:
 		return Warning, "cannot be compared with its topic because of source.skip; after an approval it " + w.wholeRead()
 	case resends:
 		return Warning, "will be read again, which sends " + aboutRows(w.rows) + w.approval()
 	case !comparesFirst:
 		return Warning, w.wholeRead() + w.approval()
-	case w.topic != nil && w.topic.forbidden && w.cause == policy.Partition:
+	case w.topic != nil && w.topic.forbidden && w.cause == policy.CausePartition:
 		return Warning, "will be marked as stale, because its topic may not be read"
 	case w.topic != nil && w.topic.forbidden:
 		return Warning, "has a topic that may not be read, so it " + w.wholeRead() + w.approval()
@@ -115,12 +115,12 @@ func (w work) result() string {
 
 func (w work) wholeRead() string {
 	read := "will be read again, which sends " + aboutRows(w.rows)
-	switch decided := policy.Decide(policy.Admitted, w.facts); {
-	case decided == policy.Mark:
+	switch decided := policy.Decide(policy.OriginAdmitted, w.facts); {
+	case decided == policy.PlanMark:
 		return "will have a stale topic, because it has no key and the configuration rules out a truncate"
-	case decided == policy.TruncateThenRead:
+	case decided == policy.PlanTruncateThenRead:
 		return read + " after a truncate"
-	case decided == policy.Read:
+	case decided == policy.PlanRead:
 		return read
 	case w.topic != nil && w.topic.forbidden:
 		return read + ", perhaps after a truncate"

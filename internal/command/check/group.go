@@ -59,7 +59,7 @@ func (r Report) Brief(width int) string {
 		}
 		b.WriteString(group[:1].Format(width))
 		if others := group[1:].subjects(); len(others) > 0 {
-			b.WriteString(wrap.Prose(indent, fmt.Sprintf("the same for %d more: %s", len(others), list(others)), width))
+			b.WriteString(wrap.WrapProse(indent, fmt.Sprintf("the same for %d more: %s", len(others), list(others)), width))
 		}
 	}
 	if omitted > 0 {

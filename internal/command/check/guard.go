@@ -73,7 +73,7 @@ func (d *database) checkGuard(ctx context.Context) error {
 	// The memberships are a part of the guard's statement, so that they are undone if the guard is skipped.
 	var memberships []string
 	if f.owners, err = d.readOwners(ctx); f.owners != "" {
-		memberships = []string{wrap.SQL(membershipSQL(f.owners))}
+		memberships = []string{wrap.WrapSQL(membershipSQL(f.owners))}
 	}
 	f.Fix, f.scripted, f.purpose, f.installs = g.CreateSQL(memberships...), true, purposeGuard, g.Describe()
 	return err

@@ -58,7 +58,7 @@ type trial struct {
 	forecast    *forecast                        // nil with source.mode: polling
 	truncated   map[uint32]bool                  // by OID
 	migrated    survey.Preview                   // the tables that are new, or have another name or no key any more
-	mappings    *mapping.Book                    // of the outboxes; it follows their columns through the migration
+	mappings    *mapping.Mappings                // of the outboxes; it follows their columns through the migration
 	before      map[uint32]*replication.Relation // the tables before the migration, by OID
 	inexact     bool                             // a statement could not run as it is written
 }
@@ -75,7 +75,7 @@ type schema struct {
 func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k *cluster) Report {
 	t := &trial{section: section{area: areaMigration}, o: o, facts: f}
 	t.marks, t.truncated = o.Polling || len(o.Survey.After) > 0, map[uint32]bool{}
-	t.mappings = mapping.NewBook(f.Checkpoint.Bindings)
+	t.mappings = mapping.NewMappings(f.Checkpoint.Bindings)
 	if !o.Polling {
 		t.forecast = newForecast(o.Spec, f.Checkpoint)
 	}
@@ -313,7 +313,7 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	if _, err := t.conn.Exec(ctx, t.asConnector); err != nil {
 		return s, err
 	}
-	defer pertable.Together(t.conn, nil)() // the surveys share what they read
+	defer pertable.ReadTogether(t.conn, nil)() // the surveys share what they read
 	s.area = areaMigration
 	spared, err := outbox.FindSpared(ctx, t.conn)
 	if err != nil {

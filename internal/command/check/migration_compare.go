@@ -61,9 +61,9 @@ func (t *trial) compare(before, after schema) {
 }
 
 // compareIdentities is for a database in CI, whose tables lack the identities that the connector has set in production.
-func (t *trial) compareIdentities(before, after []identity.Change) {
+func (t *trial) compareIdentities(before, after []identity.IdentityChange) {
 	for _, c := range after {
-		wasPossible := func(old identity.Change) bool { return old.Table == c.Table && old.SQL != "" }
+		wasPossible := func(old identity.IdentityChange) bool { return old.Table == c.Table && old.SQL != "" }
 		if c.BreaksWrites && slices.ContainsFunc(before, wasPossible) {
 			t.addAbout("migration-fails-writes", c.Table, Problem,
 				"the migration makes UPDATE and DELETE on %s fail once source.replica-identity "+
@@ -76,7 +76,7 @@ func (t *trial) compareIdentities(before, after []identity.Change) {
 // and neither a trial nor a database in CI has those.
 func (t *trial) reportReplacedOutbox(name string) {
 	const steps = "docs/how-to/outbox.md#rename-or-replace-an-outbox-table"
-	if o := t.o.Survey; glob.Value(o.Snapshot.Outbox, name) != plan.BacklogPending || o.After.Of(name) != outbox.Keep {
+	if o := t.o.Survey; glob.Value(o.Snapshot.Outbox, name) != plan.BacklogPending || o.After.Of(name) != outbox.AfterKeep {
 		t.add("migration-replaces-outbox", Warning,
 			"outbox table %s is replaced, which can skip or repeat events, or stop the connector", name).
 			Remedy = "follow " + steps
@@ -140,7 +140,7 @@ func (t *trial) reportTokens(after survey.Preview, rel *replication.Relation) {
 	table, names := rel.Schema+"."+rel.Name, columnNames(rel)
 	rules := after.Columns.Of(rel.OID, table, names)
 	for _, name := range names {
-		if secretname.MatchesInTable(rel.Name, name, textCategory) && !rules.Hides(name) {
+		if secretname.IsSecretInTable(rel.Name, name, textCategory) && !rules.Hides(name) {
 			t.add("migration-adds-secret", Warning,
 				"column %s of the new table %s looks like a secret, and will be sent in clear", name, table).
 				Remedy = "exclude or mask it in source.columns, list it under gone too, and reload before you migrate"

@@ -28,8 +28,8 @@ SELECT CASE WHEN used.atthasdef OR used.attidentity <> '' THEN $4 ELSE NOT ` + c
 // checkSwaps finds the outboxes whose events use a renamed column, while new rows fill the column with its former name.
 // No such row can be delivered.
 func (t *trial) checkSwaps(ctx context.Context, s *schema, tables []replication.Table) error {
-	defer pertable.Together(t.conn, replication.OIDs(tables))()
-	r, err := routing.NewStatic(routing.Input{Options: t.o.Router, Lookup: lookup.New(ctx, t.conn), Mappings: t.mappings})
+	defer pertable.ReadTogether(t.conn, replication.OIDs(tables))()
+	r, err := routing.NewStaticRouter(routing.RouterInput{Options: t.o.Router, Lookup: lookup.New(ctx, t.conn), Mappings: t.mappings})
 	if err != nil {
 		return err
 	}

@@ -77,18 +77,18 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 			return err
 		}
 	}
-	defer pertable.Together(c.conn, oids)()
+	defer pertable.ReadTogether(c.conn, oids)()
 	relations, err := replication.Describe(ctx, c.conn, oids)
 	if err != nil {
 		return err
 	}
-	in := routing.Input{Options: c.o.Router, Lookup: lookup.New(ctx, c.conn), Checkpoint: c.stored}
+	in := routing.RouterInput{Options: c.o.Router, Lookup: lookup.New(ctx, c.conn), Checkpoint: c.stored}
 	if c.topics != nil {
 		in.Topics = c.topics
 	}
 	in.Options.Polled, in.Options.Encoding = c.o.Polling, router.Encoding{} // no schema may be registered
-	in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.Decide(e) }
-	if c.router, err = routing.NewStatic(in, slices.Collect(maps.Values(relations))...); err != nil {
+	in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.SkipOrWait(e) }
+	if c.router, err = routing.NewStaticRouter(in, slices.Collect(maps.Values(relations))...); err != nil {
 		return err
 	}
 	for _, oid := range oids {
@@ -108,7 +108,7 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 func (c *outboxes) checkTable(ctx context.Context, rel *replication.Relation, name string) error {
 	var role, grantee string
 	var readable, secured bool
-	err := pertable.Query(ctx, c.conn, `
+	err := pertable.QueryTable(ctx, c.conn, `
 SELECT current_user::text, `+catalogsql.Grantee("current_user")+`::text,
        `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
   FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&role, &grantee, &readable, &secured)
@@ -142,7 +142,7 @@ SELECT current_user::text, `+catalogsql.Grantee("current_user")+`::text,
 		t.Pending = ""
 	}
 	due := backlog != plan.BacklogNone
-	if !due && t.After == outbox.Keep { // no row shows whether it was sent
+	if !due && t.After == outbox.AfterKeep { // no row shows whether it was sent
 		return nil
 	}
 	return c.routeRows(ctx, rel, &t, due)

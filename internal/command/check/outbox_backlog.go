@@ -47,7 +47,7 @@ func (c *outboxes) backlogObstacle(name string, oid uint32) (id problem.ID, text
 			"does not send its existing rows, because snapshot.mode: never overrides its entry",
 			"to send them, replace that mode with snapshot.exclude for the other tables; " +
 				"otherwise set snapshot: none in its outbox entry"
-	case member.Outbox && backlog == plan.BacklogPending && c.o.After.Of(name) == outbox.Keep:
+	case member.Outbox && backlog == plan.BacklogPending && c.o.After.Of(name) == outbox.AfterKeep:
 		return "outbox-recreated",
 			"was recreated, and nothing shows whether its rows are copies of sent ones; the connector does not " +
 				"send them, and may stop once the table is published",

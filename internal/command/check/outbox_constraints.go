@@ -10,7 +10,7 @@ import (
 
 // checkConstraints reports the CHECK constraints that keep delivered rows from being marked.
 func (c *outboxes) checkConstraints(ctx context.Context, t *outbox.Table) error {
-	if t.After != outbox.Mark || t.Mark == "" {
+	if t.After != outbox.AfterMark || t.Mark == "" {
 		return nil
 	}
 	obstacles, err := t.MarkObstacles(ctx, c.conn)

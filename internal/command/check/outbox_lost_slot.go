@@ -86,12 +86,12 @@ func (c *outboxes) addUnreadable(rel *replication.Relation, role, grantee string
 // losesRowsEarly reports whether the application deletes rows so soon that a gap may have none from before it. Only
 // such an older row shows that no row of the gap was deleted.
 func (c *outboxes) losesRowsEarly(ctx context.Context, t *outbox.Table) (early bool, _ error) {
-	if t.After == outbox.Delete {
+	if t.After == outbox.AfterDelete {
 		state, err := gapstate.Of(c.stored)
 		return slices.Contains(state.Transient, t.String()), err
 	}
 	var hadDeletes bool
-	err := pertable.Query(ctx, c.conn, `
+	err := pertable.QueryTable(ctx, c.conn, `
 SELECT EXISTS (
   SELECT FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r
    WHERE pg_catalog.pg_stat_get_tuples_deleted(relid) > 0)`, t.OID).Scan(&hadDeletes)

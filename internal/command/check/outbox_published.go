@@ -19,7 +19,7 @@ func (o Options) guardedOutboxes() (list []guard.Outbox) {
 			after := o.After.Of(name)
 			list = append(list, guard.Outbox{
 				Table: name, After: after, Mark: entry.Published.Column,
-				Reads: after != outbox.Keep || o.Snapshot.ReadsOutbox(name),
+				Reads: after != outbox.AfterKeep || o.Snapshot.ReadsOutbox(name),
 			})
 		}
 	}

@@ -44,7 +44,7 @@ func (c *outboxes) routeRows(ctx context.Context, rel *replication.Relation, t *
 	for _, values := range rows {
 		batch.Reset()
 		err := c.route(ctx, rowOf(rel, values), batch)
-		event, failed := errors.AsType[*waiting.Error](err)
+		event, failed := errors.AsType[*waiting.WaitError](err)
 		if err != nil && !failed {
 			return err
 		}
@@ -60,7 +60,7 @@ func (c *outboxes) routeRows(ctx context.Context, rel *replication.Relation, t *
 	return nil
 }
 
-func (c *outboxes) addFailedEvent(event *waiting.Error, due bool) {
+func (c *outboxes) addFailedEvent(event *waiting.WaitError, due bool) {
 	fix := "apply the remedy at the end of this message"
 	if event.Command != "" {
 		fix = event.Remedy

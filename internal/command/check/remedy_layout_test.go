@@ -14,7 +14,7 @@ import (
 func TestTheRemedyInAnErrorBecomesTheFix(t *testing.T) {
 	var c outboxes
 	c.failed(connect.Hint(errors.New("no answer"), "check the port"))
-	c.addFailedEvent(&waiting.Error{FailedEvent: extras.FailedEvent{
+	c.addFailedEvent(&waiting.WaitError{FailedEvent: extras.FailedEvent{
 		Detail: "too large; shorten it, or run: raise it", Why: "too large", Command: "raise it",
 		Remedy: "shorten it, or run: " + problem.Run("raise it"),
 	}}, true)

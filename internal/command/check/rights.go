@@ -164,7 +164,7 @@ func (d *database) checkCatchUp(ctx context.Context) error {
 	if d.o.CatchUpReaders == 0 || db.InRecovery {
 		return nil
 	}
-	if allowed, err := catchup.Allowed(ctx, d.conn); allowed || err != nil {
+	if allowed, err := catchup.MayCatchUp(ctx, d.conn); allowed || err != nil {
 		return err
 	}
 	role := replication.SQLName(db.Role.Name)

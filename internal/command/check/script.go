@@ -27,7 +27,7 @@ func (r Report) layout() layout {
 // statement formats one of walrelay's own statements.
 func (l layout) statement(sql string) string {
 	if l.wrapped {
-		return wrap.SQL(sql) + ";\n"
+		return wrap.WrapSQL(sql) + ";\n"
 	}
 	return wrap.OneLine(sql) + ";\n"
 }
@@ -88,7 +88,7 @@ func (r Report) SQLScript() string {
 		script += "\n" + unlocked
 	}
 	script += locking
-	rule := "\n-- " + strings.Repeat("=", wrap.Width-len("-- ")) + "\n"
+	rule := "\n-- " + strings.Repeat("=", wrap.LineWidth-len("-- ")) + "\n"
 	for _, f := range ways {
 		script += rule + sqlComment(f.Message) + f.Fix + ";\n"
 	}
@@ -100,7 +100,7 @@ func (r Report) SQLScript() string {
 }
 
 func sqlComment(text string) string {
-	return prefixLines("-- ", wrap.Text(text, wrap.Width-len("-- ")))
+	return prefixLines("-- ", wrap.Wrap(text, wrap.LineWidth-len("-- ")))
 }
 
 // sqlLiteral quotes a statement. It omits the E of an escape string that has no escapes, for the reader's sake.

@@ -132,7 +132,7 @@ func (s *section) addFailingWrites(p survey.Preview) {
 
 // addIdentity leaves a change to the script if the connector may not make it. The finding must follow those that
 // publish tables: only on a published table does the trial show whether the application's writes keep working.
-func (s *section) addIdentity(c identity.Change) {
+func (s *section) addIdentity(c identity.IdentityChange) {
 	if c.Obstacle == "" {
 		f := s.add("identity-will-change", Warning, "walrelay run applies source.replica-identity with: %s", c.SQL)
 		f.subject, f.kind = c.Table, c.Clause
@@ -158,7 +158,7 @@ func (d *database) sampleRows(ctx context.Context) error {
 	if err := pgsession.Set(ctx, d.conn, pgsession.Settings{"statement_timeout": "3s"}); err != nil {
 		return fmt.Errorf("sample row sizes: %w", err)
 	}
-	defer pertable.Together(d.conn, replication.OIDs(d.preview.Tables))()
+	defer pertable.ReadTogether(d.conn, replication.OIDs(d.preview.Tables))()
 	d.rowSizes = map[uint32]int{}
 	var skipped []string
 	deadline := time.Now().Add(sampleTime)
@@ -176,7 +176,7 @@ func (d *database) sampleRows(ctx context.Context) error {
 
 func (d *database) sampleTable(ctx context.Context, t replication.Table) error {
 	var columns, stored, sent []string
-	err := pertable.Query(ctx, d.conn, `
+	err := pertable.QueryTable(ctx, d.conn, `
 SELECT array_agg(a.attname::text) FROM pg_catalog.pg_class c JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid
  WHERE c.oid = $1 AND a.attlen = -1 AND NOT a.attisdropped
    AND has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(c.relnamespace, 'USAGE')

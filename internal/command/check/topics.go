@@ -257,8 +257,8 @@ func (t topic) String() string {
 }
 
 // aclFor returns the ACL that should cover a topic.
-func (k *cluster) aclFor(name string, operations ...string) rights.Need {
-	n := rights.Need{Name: name, Operations: operations}
+func (k *cluster) aclFor(name string, operations ...string) rights.ACLNeed {
+	n := rights.ACLNeed{Name: name, Operations: operations}
 	if prefix, probe := strings.CutSuffix(name, probeSuffix); probe {
 		n.Prefix = prefix
 	} else if own := k.o.Survey.Router.Prefix + "."; strings.HasPrefix(name, own) {

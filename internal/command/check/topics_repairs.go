@@ -54,7 +54,7 @@ func (k *cluster) reportUnreadable(names []string, shared map[string]bool) {
 		f := k.add("table-topics-unreadable", Warning,
 			"without the ACL Read, %s, and recover refuses to work; these topics may not be read: %s",
 			effect, list(byResource[resource]))
-		k.allow(f, k.aclFor(byResource[resource][0], rights.Read))
+		k.allow(f, k.aclFor(byResource[resource][0], rights.OpRead))
 	}
 }
 

@@ -32,7 +32,7 @@ type connector struct {
 
 // instance is one run of the connector.
 type instance struct {
-	*child.Process
+	*child.Child
 	killed bool // by us, guarded by connector.mu
 }
 
@@ -94,13 +94,13 @@ func (c *connector) killed() int {
 func (c *connector) start() (*instance, error) {
 	cmd := exec.Command(c.command[0], c.command[1:]...)
 	cmd.Stdout, cmd.Stderr = c.log, c.log
-	p, err := child.Start(cmd, child.Identity{}, syscall.SIGKILL)
+	p, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		return nil, fmt.Errorf("start the connector: %w", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.child = &instance{Process: p}
+	c.child = &instance{Child: p}
 	return c.child, nil
 }
 

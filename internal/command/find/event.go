@@ -261,7 +261,7 @@ func (t *eventTarget) isForeign(r *kgo.Record) bool {
 	if t.check != nil {
 		return !t.check.Owns(r)
 	}
-	source := fold.Header(r, sharing.Header)
+	source := fold.Header(r, sharing.SharingHeader)
 	return source != nil && string(source) != t.o.Router.Name+"."+t.outbox
 }
 

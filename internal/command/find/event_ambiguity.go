@@ -37,7 +37,7 @@ func (t *eventTarget) whyAmbiguous(ctx context.Context, r *kgo.Record) (string, 
 	if repeats, err := t.mayRepeatIDs(ctx); err != nil || repeats {
 		return "no unique index or default keeps the ids of " + t.outbox + " distinct", err
 	}
-	if fold.Header(r, sharing.Header) != nil { // it names this outbox; see isForeign
+	if fold.Header(r, sharing.SharingHeader) != nil { // it names this outbox; see isForeign
 		return "", nil
 	}
 	if entry := t.otherEntry(r.Topic); entry != "" {

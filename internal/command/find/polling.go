@@ -32,7 +32,7 @@ func (f *finder) findPolled(ctx context.Context) (_ outcome, err error) {
 		if f.router.OutboxEntry(rel) == nil {
 			out, err = f.notSelected(ctx, []uint32{rel.OID}, "polling sends only outboxes, and "+f.answer.Table+" has no entry")
 		} else {
-			table, err = outbox.ReadTable(ctx, f.conn, f.router, rel, outbox.Keep)
+			table, err = outbox.ReadTable(ctx, f.conn, f.router, rel, outbox.AfterKeep)
 		}
 		return err
 	})
@@ -60,14 +60,14 @@ func (f *finder) describePolled(ctx context.Context) (*replication.Relation, err
 	if err != nil || described[oid] == nil {
 		return nil, cmp.Or(err, errConcurrentDrop)
 	}
-	in := routing.Input{Options: f.o.Router, Topics: f.kafka.Topics, Lookup: lookup.New(ctx, f.conn)}
+	in := routing.RouterInput{Options: f.o.Router, Topics: f.kafka.Topics, Lookup: lookup.New(ctx, f.conn)}
 	in.Options.Database = f.conn.Config().Database
 	if f.o.EventsWait { // only then does a poller store which column had which role before a migration
 		if in.Checkpoint.Bindings, err = f.kafka.Store.LoadMappings(ctx); err != nil {
 			return nil, err
 		}
 	}
-	f.router, err = routing.NewStatic(in, described[oid])
+	f.router, err = routing.NewStaticRouter(in, described[oid])
 	return described[oid], err
 }
 

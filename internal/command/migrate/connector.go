@@ -137,7 +137,7 @@ func (c Connector) Resolve(env func(string) (string, bool)) (failed error) {
 
 // readReference returns the value of a key in a properties file or in a directory, or "" if this machine lacks it.
 func readReference(provider, path, key string) (string, error) {
-	text, err := textfile.Read(path, textfile.Medium)
+	text, err := textfile.ReadTextFile(path, textfile.Medium)
 	if err == nil {
 		all, err := parseProperties(string(text))
 		if err != nil {
@@ -146,7 +146,7 @@ func readReference(provider, path, key string) (string, error) {
 		return all[key], nil
 	}
 	if strings.HasPrefix(provider, "dir") {
-		text, err = textfile.Read(path+"/"+key, textfile.Small)
+		text, err = textfile.ReadTextFile(path+"/"+key, textfile.SmallFile)
 	}
 	if errors.Is(err, textfile.ErrNotUTF8) {
 		return "", err

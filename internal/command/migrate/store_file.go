@@ -28,17 +28,17 @@ const (
 
 // loadFile reads a standalone worker's file, or a saved response of the REST API.
 func (s Offsets) loadFile(path string) (map[string]entry, error) {
-	data, err := textfile.ReadRaw(path, textfile.Large)
+	data, err := textfile.ReadRawFile(path, textfile.LargeFile)
 	if err != nil {
 		return nil, err
 	}
 	var all restOffsets
-	notJSON := json.Unmarshal(textfile.Decode(data), &all)
+	notJSON := json.Unmarshal(textfile.DecodeText(data), &all)
 	if notJSON == nil {
 		return s.restEntries(all, func(_ context.Context, body []byte) error { return replaceFile(path, body) }), nil
 	}
 	arrays, ok := javaArrays(data)
-	if !ok && bytes.Contains(textfile.Decode(data), []byte(`"offsets"`)) {
+	if !ok && bytes.Contains(textfile.DecodeText(data), []byte(`"offsets"`)) {
 		return nil, fmt.Errorf("%s is not valid JSON: %w; save the response to GET /connectors/NAME/offsets as it is",
 			path, notJSON)
 	}

@@ -64,7 +64,7 @@ func (t *translator) snapshotStatements() {
 		table, captured := tables.find(name)
 		_, outbox := outboxes.find(name)
 		t.used[option] = captured || outbox
-		condition, ok := sqlcond.OfSelect(statement, table.Schema, table.Name)
+		condition, ok := sqlcond.ConditionOfSelect(statement, table.Schema, table.Name)
 		switch {
 		case !captured && !outbox:
 		case statement == "":

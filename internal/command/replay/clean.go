@@ -49,9 +49,9 @@ func Clean(ctx context.Context, o Options, confirm func(Cleanup) error) (Cleanup
 	if err != nil {
 		return c, err
 	}
-	var needs []rights.Need
+	var needs []rights.ACLNeed
 	for _, topic := range c.Deleted {
-		needs = append(needs, need(topic, o.ID, []string{rights.Delete}))
+		needs = append(needs, need(topic, o.ID, []string{rights.OpDelete}))
 	}
 	principal := o.principal(k.Client)
 	missing, err := principal.Missing(ctx, needs...)

@@ -29,7 +29,7 @@ type loop struct {
 	pos         checkpoint.Position // after everything appended
 	base        checkpoint.Checkpoint
 	inRange     bool // the open source transaction is in the range, and not delivered
-	cursor      cut.Cursor
+	cursor      cut.CutCursor
 	reports     connect.LogLimiter
 	ended       bool
 	interrupted bool // the stream has ended early, and another must continue at pos
@@ -71,7 +71,7 @@ func (l *loop) run(ctx context.Context, fill func(context.Context) error) error 
 func (l *loop) stream(ctx context.Context) error {
 	for !l.ended && l.s.to > l.pos.LSN {
 		ev, err := l.s.stream.Next(ctx)
-		if errors.Is(err, catchup.ErrEnded) {
+		if errors.Is(err, catchup.ErrPassEnded) {
 			if _, open := l.s.stream.Txn(); open && l.inRange && l.cursor.Changes() > 0 {
 				l.advanceToTail() // these changes are counted already, so the next stream must skip them
 			}
@@ -115,7 +115,7 @@ func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 			return err
 		}
 		l.inRange = !l.pos.HasTransaction(ev.Txn.CommitLSN)
-		l.cursor = cut.Begin(ev.Txn, l.pos)
+		l.cursor = cut.NewCutCursor(ev.Txn, l.pos)
 	case replication.KindChange:
 		return l.change(ctx, ev.Change)
 	case replication.KindCommit:

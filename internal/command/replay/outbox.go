@@ -28,7 +28,7 @@ type OutboxOptions struct {
 	// Topics, if not empty, limits a replay in place to the rows of these topics.
 	Topics []string
 	// WaitingEvent is that of verify.Options.
-	WaitingEvent func(context.Context) *waiting.Status
+	WaitingEvent func(context.Context) *waiting.WaitingEvent
 	// Confirm is called before a replay in place changes anything. An error cancels the replay.
 	Confirm func() error
 	// OnProgress is called now and then with a step, and how many rows or records it has handled. total may be 0.

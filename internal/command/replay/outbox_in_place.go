@@ -79,7 +79,7 @@ func (s *outboxSession) refuseOtherSender() error {
 	if m.Backlog || isUnfinished {
 		return undelivered.ErrBeingRead
 	}
-	audit, err := auditstate.ParseState(m.Audit)
+	audit, err := auditstate.ParseAuditState(m.Audit)
 	if err != nil || !audit.Requested {
 		return err
 	}

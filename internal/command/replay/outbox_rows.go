@@ -54,7 +54,7 @@ func openRows(ctx context.Context, o *OutboxOptions, f *undelivered.Finder, rows
 		return nil, fmt.Errorf("make the session read-only: %w", err)
 	}
 	if o.Where != "" {
-		fault, err := sqlcond.Check(ctx, r.conn, rel.Schema, rel.Name, o.Where)
+		fault, err := sqlcond.CheckCondition(ctx, r.conn, rel.Schema, rel.Name, o.Where)
 		if err != nil {
 			return nil, err
 		}

@@ -92,7 +92,7 @@ type session struct {
 	producer *kafka.Producer
 	stream   *replication.Stream
 	standbys *syncrep.Gate // set with stream
-	catchUp  *catchup.Reader
+	catchUp  *catchup.CatchUp
 	tables   tableFilter
 	report   Report
 	counts   counts
@@ -103,7 +103,7 @@ type session struct {
 func Run(ctx context.Context, o Options) (Report, error) {
 	s := &session{o: o, base: context.WithoutCancel(ctx)}
 	s.Spec, s.Chosen = &s.o.Spec, o.Tables
-	s.catchUp = catchup.New(o.CatchUpReaders, o.Logger)
+	s.catchUp = catchup.NewCatchUp(o.CatchUpReaders, o.Logger)
 	defer s.close()
 	report, err := s.run(ctx)
 	if err != nil && s.stored && !checkpoint.IsRefusal(err) {
@@ -348,9 +348,9 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	if _, err := lookup.Bind(ctx, s.Conn, &ro, bindings, 0); err != nil {
 		return err
 	}
-	in := routing.Input{Options: ro, Topics: s.catalog, Lookup: s.Lookup, Checkpoint: s.Live}
+	in := routing.RouterInput{Options: ro, Topics: s.catalog, Lookup: s.Lookup, Checkpoint: s.Live}
 	in.Lineage = lineage.New(s.o.Lineage(), s.Live)
-	r, err := routing.New(ctx, in, &routing.Stream{Source: s.stream, Logger: s.o.Logger})
+	r, err := routing.NewRouter(ctx, in, &routing.RouterStream{Source: s.stream, Logger: s.o.Logger})
 	if err != nil {
 		return err
 	}

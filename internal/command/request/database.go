@@ -233,7 +233,7 @@ func checkRead(ctx context.Context, conn *pgx.Conn, t *replication.Table, where 
 	if where == "" {
 		return nil
 	}
-	for _, form := range sqlcond.Forms() {
+	for _, form := range sqlcond.ConditionForms() {
 		if err := explain(ctx, tx, from+form[0]+where+form[1]); err != nil {
 			var pgErr *pgconn.PgError
 			if !errors.As(err, &pgErr) || !isQueryError(err) {

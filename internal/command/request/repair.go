@@ -110,7 +110,7 @@ func repairDone(ctx context.Context, store *kafka.Store, r checkpoint.Request, o
 	}
 	for _, table := range r.Tables {
 		m := cp.Members[table]
-		if state, err := auditstate.ParseState(m.Audit); err != nil || state.Requested && memberstate.IsCaptured(m) {
+		if state, err := auditstate.ParseAuditState(m.Audit); err != nil || state.Requested && memberstate.IsCaptured(m) {
 			return false, err
 		}
 	}

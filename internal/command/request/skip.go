@@ -32,5 +32,5 @@ func SkipEvent(ctx context.Context, o connector.Spec, skip waiting.Skip) error {
 		}
 		skip.Until = uint64(wal.End - 1) // the next commit record may begin at the end
 	}
-	return waiting.Add(ctx, k.Store, skip)
+	return waiting.AddSkip(ctx, k.Store, skip)
 }

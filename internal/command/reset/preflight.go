@@ -53,12 +53,12 @@ SELECT coalesce(bool_and(pg_catalog.pg_has_role(p.pubowner, 'USAGE')), true),
 // checkKafka refuses if the checkpoint topic cannot be deleted. It adds the replays' checkpoint topics that can be.
 func (s *search) checkKafka(ctx context.Context, cl *kafka.Client, f *Found) error {
 	user := rights.Principal{Client: cl, Brokers: s.o.Kafka.Brokers, User: s.o.KafkaUser, CheckpointTopic: f.Topic}
-	missing, err := user.Missing(ctx, rights.Need{Name: f.Topic, Operations: []string{rights.Delete, rights.Create}})
+	missing, err := user.Missing(ctx, rights.ACLNeed{Name: f.Topic, Operations: []string{rights.OpDelete, rights.OpCreate}})
 	if err != nil {
 		return err
 	}
 	for _, n := range missing {
-		if slices.Contains(n.Operations, rights.Delete) {
+		if slices.Contains(n.Operations, rights.OpDelete) {
 			return fmt.Errorf("nothing was removed: %w", user.Refuse("reset", missing))
 		}
 		f.Obstacles = append(f.Obstacles, user.Refuse("creating the checkpoint topic", missing))
@@ -80,7 +80,7 @@ func (s *search) checkKafka(ctx context.Context, cl *kafka.Client, f *Found) err
 	}
 	for _, id := range replay.IDs(cluster.Topics.Names(), f.Topic) {
 		topic := replay.CheckpointTopic(f.Topic, id)
-		missing, err := user.Missing(ctx, rights.Need{Name: topic, Operations: []string{rights.Delete}})
+		missing, err := user.Missing(ctx, rights.ACLNeed{Name: topic, Operations: []string{rights.OpDelete}})
 		if err != nil {
 			return err
 		}

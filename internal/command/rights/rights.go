@@ -24,16 +24,16 @@ import (
 
 // The operations, as kafka-acls.sh spells them.
 const (
-	Read            = "Read"
-	Write           = "Write"
-	Create          = "Create"
-	Delete          = "Delete"
-	Describe        = "Describe"
-	DescribeConfigs = "DescribeConfigs"
+	OpRead            = "Read"
+	OpWrite           = "Write"
+	OpCreate          = "Create"
+	OpDelete          = "Delete"
+	OpDescribe        = "Describe"
+	OpDescribeConfigs = "DescribeConfigs"
 )
 
-// Need is a set of operations on a topic or a transactional id.
-type Need struct {
+// ACLNeed is a set of operations on a topic or a transactional id.
+type ACLNeed struct {
 	Name            string
 	TransactionalID bool
 	// Prefix, if not empty, is the start of Name that the ACL should cover. The rest differs from run to run.
@@ -41,8 +41,8 @@ type Need struct {
 	Operations []string
 }
 
-// String describes the need, such as "Read, Write on topic replay.shop.*".
-func (n Need) String() string {
+// String describes the need, such as "OpRead, OpWrite on topic replay.shop.*".
+func (n ACLNeed) String() string {
 	kind := "topic"
 	if n.TransactionalID {
 		kind = "transactional id"
@@ -51,7 +51,7 @@ func (n Need) String() string {
 }
 
 // Pattern returns the names that the ACL covers, such as "replay.shop.*".
-func (n Need) Pattern() string {
+func (n ACLNeed) Pattern() string {
 	if n.Prefix != "" {
 		return n.Prefix + "*"
 	}
@@ -59,7 +59,7 @@ func (n Need) Pattern() string {
 }
 
 // resource returns the arguments of kafka-acls.sh that select the topic or id.
-func (n Need) resource() string {
+func (n ACLNeed) resource() string {
 	flag := "--topic "
 	if n.TransactionalID {
 		flag = "--transactional-id "
@@ -79,15 +79,15 @@ type Principal struct {
 }
 
 // Statement returns the statement of an IAM policy that meets n.
-func (n Need) Statement() string {
+func (n ACLNeed) Statement() string {
 	if n.TransactionalID {
 		return kafka.PolicyStatement(kafka.ResourceTransactionalID, n.Pattern(), n.Operations...)
 	}
 	return kafka.PolicyStatement(kafka.ResourceTopic, n.Pattern(), n.Operations...)
 }
 
-// Grant returns the command line that meets a need. With kafka.UsesIAM, Need.Statement takes its place.
-func (p Principal) Grant(n Need) string {
+// Grant returns the command line that meets a need. With kafka.UsesIAM, ACLNeed.Statement takes its place.
+func (p Principal) Grant(n ACLNeed) string {
 	user := `"User:${KAFKA_USER:?}"`
 	if p.User != "" {
 		user = quoting.Shell("User:" + p.User)
@@ -97,11 +97,11 @@ func (p Principal) Grant(n Need) string {
 }
 
 // Refuse returns the refusal of a command that lacks ACLs, or nil if it lacks none.
-func (p Principal) Refuse(command string, missing []Need) error {
+func (p Principal) Refuse(command string, missing []ACLNeed) error {
 	var names, grants []string
 	intro, grant := "have an administrator of Kafka run the following", p.Grant
 	if kafka.UsesIAM(p.Client) {
-		intro, grant = kafka.AddToPolicy, Need.Statement
+		intro, grant = kafka.AddToPolicy, ACLNeed.Statement
 	}
 	for _, n := range missing {
 		if !slices.Contains(names, n.String()) {
@@ -117,7 +117,7 @@ func (p Principal) Refuse(command string, missing []Need) error {
 }
 
 // Missing returns the needs that are not met, each with only the operations that it lacks.
-func (p Principal) Missing(ctx context.Context, needs ...Need) (missing []Need, err error) {
+func (p Principal) Missing(ctx context.Context, needs ...ACLNeed) (missing []ACLNeed, err error) {
 	for _, n := range needs {
 		if n.TransactionalID {
 			// Other errors say nothing about ACLs. The producer waits them out, or reports them.
@@ -136,7 +136,7 @@ func (p Principal) Missing(ctx context.Context, needs ...Need) (missing []Need, 
 	return missing, nil
 }
 
-func (p Principal) missingOnTopic(ctx context.Context, n Need) (missing []string, _ error) {
+func (p Principal) missingOnTopic(ctx context.Context, n ACLNeed) (missing []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, connect.KafkaTimeout)
 	defer cancel()
 	topics, err := kafka.ReadAuthorized(ctx, p.Client, p.CheckpointTopic, n.Name)
@@ -153,7 +153,7 @@ func (p Principal) missingOnTopic(ctx context.Context, n Need) (missing []string
 			return nil, err
 		}
 		denied := topic.Denies(op)
-		if denied && name == Create { // an ACL on the cluster allows it too
+		if denied && name == OpCreate { // an ACL on the cluster allows it too
 			tried, err := kadm.NewClient(p.Client).ValidateCreateTopics(ctx, kafka.NoPartitions, -1, nil, n.Name)
 			if err != nil {
 				return nil, err

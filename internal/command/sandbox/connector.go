@@ -36,7 +36,7 @@ func (v *supervisor) start(ctx context.Context) (err error) {
 	cmd := exec.Command(v.o.Executable, append([]string{"run", "-c", v.configFile}, v.o.LogFlags...)...)
 	cmd.Env, cmd.Stderr = connectorEnvironment(), v.o.Stderr
 	v.reported = ""
-	if v.process, err = child.Start(cmd, child.Identity{}, syscall.SIGKILL); err != nil {
+	if v.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL); err != nil {
 		return err
 	}
 	page, deadline := "http://"+v.admin+"/", time.Now().Add(startTimeout)
@@ -74,7 +74,7 @@ func ready(page string) error {
 	if err := json.NewDecoder(response.Body).Decode(&status); err != nil {
 		return fmt.Errorf("read its status: %w", err)
 	}
-	if status.Phase != phase.Streaming && status.Phase != phase.Polling {
+	if status.Phase != phase.PhaseStreaming && status.Phase != phase.PhasePolling {
 		return fmt.Errorf("its phase is %s", status.Phase)
 	}
 	if status.Snapshot.Done < status.Snapshot.Total {

@@ -24,7 +24,7 @@ const schemaInterval = 400 * time.Millisecond
 type supervisor struct {
 	o       Options
 	servers *servers
-	process *child.Process // nil before the first start
+	process *child.Child // nil before the first start
 	config  config.Config
 
 	file              File

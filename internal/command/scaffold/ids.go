@@ -19,7 +19,7 @@ func (d *Draft) separateIDs() {
 		}
 	}
 	topicOf := func(e *Entry) string { return survey.TopicShape(e.keys["topic"], e.table.Schema, e.table.Name) }
-	for _, sharing := range grouping.By(counted, topicOf) {
+	for _, sharing := range grouping.GroupBy(counted, topicOf) {
 		var tables []*Table
 		var sequences []string
 		for _, e := range sharing {

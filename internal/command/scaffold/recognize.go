@@ -127,7 +127,7 @@ func (r *recognition) first(names outboxname.Names, fits func(*Column) bool) *Co
 
 func (r *recognition) findRoles() {
 	for _, role := range roles {
-		found := r.find(outboxname.Roles[role.name], role.fits)
+		found := r.find(outboxname.OutboxRoles[role.name], role.fits)
 		switch {
 		case role.name == "id": // an event without an id is a dead letter
 			if i := slices.IndexFunc(found, func(c *Column) bool { return c.NotNull }); i > 0 {
@@ -154,7 +154,7 @@ func (r *recognition) namesTopics(c *Column) bool {
 // findTopic prefers a topic column, then a topic for each aggregate type, then one topic for all events. Kafka orders
 // only within a topic, so the event type never chooses it.
 func (r *recognition) findTopic() {
-	r.topic = r.first(outboxname.Topic, (*Column).isText)
+	r.topic = r.first(outboxname.TopicColumns, (*Column).isText)
 	aggregate := r.table.column(r.roles["aggregate_type"])
 	switch {
 	case r.topic != nil && r.namesTopics(r.topic):
@@ -180,7 +180,7 @@ func (r *recognition) findHeaders() {
 	isObject := func(v string) bool {
 		return v == "[]" || v == "null" || strings.HasPrefix(strings.TrimSpace(v), "{") && json.Valid([]byte(v))
 	}
-	if c := r.first(outboxname.Headers, func(c *Column) bool {
+	if c := r.first(outboxname.HeadersColumns, func(c *Column) bool {
 		// Other text would make each row a dead letter, so text counts only if rows show what it holds.
 		seen := r.table.samples(c)
 		return (c.isJSON() || c.isDocument() && len(seen) > 0) &&
@@ -189,7 +189,7 @@ func (r *recognition) findHeaders() {
 		r.keys["headers-from"] = scalar(c.Name)
 	}
 	isArray := func(c *Column) bool { return c.is(pgtype.TextArrayOID, pgtype.VarcharArrayOID, pgtype.ByteaArrayOID) }
-	names, values := r.first(outboxname.HeaderNames, isArray), r.first(outboxname.HeaderValues, isArray)
+	names, values := r.first(outboxname.HeaderNameColumns, isArray), r.first(outboxname.HeaderValueColumns, isArray)
 	if names != nil && values != nil {
 		r.keys["header-names"], r.keys["header-values"] = scalar(names.Name), scalar(values.Name)
 	}
@@ -199,7 +199,7 @@ func (r *recognition) findHeaders() {
 func (r *recognition) findPartition() {
 	for _, c := range r.table.Columns {
 		switch {
-		case r.taken[c.Name] || !outboxname.Partition.MatchString(outboxname.Fold(c.Name)):
+		case r.taken[c.Name] || !outboxname.PartitionColumn.MatchString(outboxname.Fold(c.Name)):
 		case c.isInteger():
 			r.doubt("column %s is not used; if it is the Kafka partition, add partition: %s, "+
 				"and give the topics enough partitions", c.Name, scalar(c.Name))
@@ -261,7 +261,7 @@ func (r *recognition) advise() {
 		note("topic: %s  # a topic for each type, but one aggregate's events then lose their order",
 			scalar("outbox.event.{"+c.Name+"}"))
 	}
-	if c := r.first(outboxname.Delay, (*Column).isTime); c != nil && !strings.Contains(r.keys["where"], c.Name) {
+	if c := r.first(outboxname.DelayColumns, (*Column).isTime); c != nil && !strings.Contains(r.keys["where"], c.Name) {
 		note("Events are sent at once, whatever %s says.", c.Name)
 	}
 	if c := r.table.column(r.roles["payload"]); c != nil && r.keys["decode"] == "" {

@@ -122,7 +122,7 @@ func (d *Draft) read(ctx context.Context, conn *replication.Conn, tables []*Tabl
 	for _, t := range tables {
 		oids = append(oids, t.oid)
 	}
-	defer pertable.Together(conn, oids)()
+	defer pertable.ReadTogether(conn, oids)()
 	for _, t := range tables {
 		if err := t.readConstraints(ctx, conn); err != nil {
 			return err

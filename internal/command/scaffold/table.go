@@ -81,7 +81,7 @@ var sqlString = regexp.MustCompile(`'([^']*)'`)
 
 // readConstraints adds NOT NULL, defaults and the texts of CHECK constraints.
 func (t *Table) readConstraints(ctx context.Context, conn *replication.Conn) error {
-	rows := pertable.Query(ctx, conn, `
+	rows := pertable.QueryTable(ctx, conn, `
 SELECT a.attname::text, `+catalogsql.RejectsNull("a")+`, coalesce(pg_get_expr(d.adbin, d.adrelid), ''),
        coalesce((SELECT string_agg(pg_get_constraintdef(c.oid), ' ') FROM pg_catalog.pg_constraint c
                   WHERE c.conrelid = a.attrelid AND c.contype = 'c' AND c.conkey = ARRAY[a.attnum]), '')
@@ -191,7 +191,7 @@ func (c *Column) startsNull() bool { return c.isTime() && !c.NotNull && c.Defaul
 // showsProgress reports whether the name of c suggests that it tells sent rows from pending ones.
 func (c *Column) showsProgress() bool {
 	return !c.isJSON() && !c.is(pgtype.ByteaOID) &&
-		(outboxname.MarkTime.Has(c.Name) || outboxname.Progress.MatchString(outboxname.Fold(c.Name)))
+		(outboxname.MarkTimeColumns.Has(c.Name) || outboxname.ProgressColumn.MatchString(outboxname.Fold(c.Name)))
 }
 
 func (c *Column) isIdentifier() bool {

@@ -47,7 +47,7 @@ func (d *Draft) inspectForWarehouse(ctx context.Context, conn *replication.Conn)
 	if err != nil {
 		return err
 	}
-	trial, err := identity.ReadTrial(ctx, conn, oids, "")
+	trial, err := identity.ReadIdentityTrial(ctx, conn, oids, "")
 	if err != nil {
 		return err
 	}

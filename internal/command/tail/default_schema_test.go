@@ -18,7 +18,7 @@ func TestOnlyANameWithoutASchemaIsInPublic(t *testing.T) {
 	} {
 		s := Selection{Names: []string{c.name}}
 		s.Router.Name = "shop"
-		r := &kgo.Record{Topic: "all", Headers: []kgo.RecordHeader{{Key: sharing.Header, Value: []byte("shop." + c.table)}}}
+		r := &kgo.Record{Topic: "all", Headers: []kgo.RecordHeader{{Key: sharing.SharingHeader, Value: []byte("shop." + c.table)}}}
 		if got := s.omits(r); got != c.omitted {
 			t.Errorf("%s omits a record of %s: %v", c.name, c.table, got)
 		}

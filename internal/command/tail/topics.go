@@ -100,7 +100,7 @@ func (s Selection) resolve(name string, own []string, listed kafka.Listed) []str
 
 // omits reports whether a record of a shared topic is another connector's, or that of a table that was not asked for.
 func (s Selection) omits(r *kgo.Record) bool {
-	source := fold.Header(r, sharing.Header)
+	source := fold.Header(r, sharing.SharingHeader)
 	table, ours := strings.CutPrefix(string(source), s.Router.Name+".")
 	if source == nil || !ours || len(s.Names) == 0 {
 		return source != nil && !ours
@@ -113,7 +113,7 @@ func (s Selection) omits(r *kgo.Record) bool {
 
 // Matching returns the topics that fit a glob of Selection.Events, for the outbox schema.table.
 func Matching(topics []string, events, schema, table string) []string {
-	schema, table = topicname.Segment(schema), topicname.Segment(table)
+	schema, table = topicname.TopicSegment(schema), topicname.TopicSegment(table)
 	events = strings.NewReplacer("{schema}", schema, "{table}", table).Replace(events)
 	return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool {
 		ok, _ := path.Match(events, topic) // an invalid glob has characters that no topic has

@@ -21,11 +21,12 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// ErrEnded ends a stream after a pass. A new stream continues from what was delivered.
-var ErrEnded = errors.New("a backlog was read; starting a new walsender")
+// ErrPassEnded ends a stream after a pass. A new stream continues from what was delivered.
+var ErrPassEnded = errors.New("a backlog was read; starting a new walsender")
 
-// TestEnv sets the size of a range in bytes, a multiple of 8192. A pass then begins whenever two ranges are unread.
-const TestEnv = "WALRELAY_TEST_CATCH_UP"
+// CatchUpTestEnv sets the size of a range in bytes, a multiple of 8192. A pass then begins whenever two ranges are
+// unread.
+const CatchUpTestEnv = "WALRELAY_TEST_CATCH_UP"
 
 const (
 	// maxRange is the WAL of one call. Each call reads the range before it again, or more, so smaller ones would cost
@@ -56,7 +57,7 @@ const (
 	maxAverage = 600
 )
 
-// Stream is what a Reader needs to know of the stream.
+// Stream is what a CatchUp needs to know of the stream.
 type Stream interface {
 	CatchingUp() bool
 	Received() uint64
@@ -80,14 +81,14 @@ type Source struct {
 	ReadsWait func() bool
 }
 
-// Reader decides when a pass is worthwhile, and runs it. It outlives a stream, but serves one at a time.
-type Reader struct {
+// CatchUp decides when a pass is worthwhile, and runs it. It outlives a stream, but serves one at a time.
+type CatchUp struct {
 	readers int
 	log     zerolog.Logger
 
 	maxRange, minBacklog, perTable checkpoint.LSN
 
-	eager     bool           // see TestEnv
+	eager     bool           // see CatchUpTestEnv
 	expansion float64        // bytes of temporary file per byte of WAL, as the stream suggests
 	spacing   checkpoint.LSN // bytes of WAL per message, likewise
 	// notBefore is the end of the last pass. If the slot is held back, the next stream sends that WAL again, and another
@@ -104,12 +105,12 @@ type Reader struct {
 	received, messages uint64
 }
 
-// New returns a Reader that uses up to this many copies of the slot.
-func New(readers int, log zerolog.Logger) *Reader {
-	r := &Reader{
+// NewCatchUp returns a CatchUp that uses up to this many copies of the slot.
+func NewCatchUp(readers int, log zerolog.Logger) *CatchUp {
+	r := &CatchUp{
 		readers: readers, log: log, maxRange: maxRange, minBacklog: minBacklog, perTable: perTable, spacing: usualSpacing,
 	}
-	if size, err := strconv.ParseUint(os.Getenv(TestEnv), 10, 32); err == nil && size > 0 {
+	if size, err := strconv.ParseUint(os.Getenv(CatchUpTestEnv), 10, 32); err == nil && size > 0 {
 		r.maxRange, r.minBacklog, r.perTable, r.eager = checkpoint.LSN(size), checkpoint.LSN(2*size), 0, true
 	}
 	return r
@@ -119,7 +120,7 @@ func New(readers int, log zerolog.Logger) *Reader {
 type Send = func(lsn checkpoint.LSN, msg []byte) error
 
 // Backlog returns the value for replication.StreamOptions.Backlog, which is nil without readers.
-func (r *Reader) Backlog(s Source) func(context.Context, checkpoint.LSN, Send) error {
+func (r *CatchUp) Backlog(s Source) func(context.Context, checkpoint.LSN, Send) error {
 	if r.readers == 0 {
 		return nil
 	}
@@ -140,7 +141,7 @@ func (s Source) readsWait() bool { return s.ReadsWait != nil && s.ReadsWait() }
 
 // yieldsToReads reports whether the waiting reads have been delayed for one whole backlog. A busy application writes
 // the next backlog during each pass, so they would otherwise never send a row.
-func (r *Reader) yieldsToReads(s Source, at checkpoint.LSN) bool {
+func (r *CatchUp) yieldsToReads(s Source, at checkpoint.LSN) bool {
 	if r.readsFrom != 0 && !s.readsWait() {
 		r.readsFrom = 0
 	}
@@ -148,7 +149,7 @@ func (r *Reader) yieldsToReads(s Source, at checkpoint.LSN) bool {
 }
 
 // due reports whether the walsender's sending has been the limit for a while.
-func (r *Reader) due(s Stream, at checkpoint.LSN, clock func() time.Time) bool {
+func (r *CatchUp) due(s Stream, at checkpoint.LSN, clock func() time.Time) bool {
 	if r.since.IsZero() && !r.eager && !s.CatchingUp() {
 		return false
 	}
@@ -177,13 +178,13 @@ func (r *Reader) due(s Stream, at checkpoint.LSN, clock func() time.Time) bool {
 }
 
 // threshold returns the least WAL for which a pass is worthwhile.
-func (r *Reader) threshold(tables int) checkpoint.LSN {
+func (r *CatchUp) threshold(tables int) checkpoint.LSN {
 	spacing := min(max(r.spacing, leastSpacing), usualSpacing)
 	return r.minBacklog*spacing/usualSpacing + r.perTable*checkpoint.LSN(tables)
 }
 
 // rangeSize returns the WAL whose changes are expected to fill fileTarget.
-func (r *Reader) rangeSize() checkpoint.LSN {
+func (r *CatchUp) rangeSize() checkpoint.LSN {
 	if r.expansion <= 0 {
 		return r.maxRange
 	}
@@ -191,7 +192,7 @@ func (r *Reader) rangeSize() checkpoint.LSN {
 }
 
 // pass reads the backlog after from, if it is large enough. A failure costs only time: the stream has every change.
-func (r *Reader) pass(ctx context.Context, s Source, from checkpoint.LSN, send Send) error {
+func (r *CatchUp) pass(ctx context.Context, s Source, from checkpoint.LSN, send Send) error {
 	if err := send(from, nil); err != nil { // the loop need not wait for the answer
 		return err
 	}
@@ -219,12 +220,12 @@ func (r *Reader) pass(ctx context.Context, s Source, from checkpoint.LSN, send S
 	case err == nil:
 		r.next, r.notBefore = time.Time{}, p.to
 		r.log.Info().Stringer("to", p.to).Dur("took_seconds", time.Since(began)).Msg("backlog read")
-		return ErrEnded
+		return ErrPassEnded
 	}
 	r.notBefore = max(p.to, from+r.maxRange)
 	r.log.Info().AnErr("cause", err).Msg("cannot read the backlog faster; the stream delivers it")
 	if !p.sent {
 		return nil
 	}
-	return fmt.Errorf("%w: %s", ErrEnded, err.Error()) // the cause must not decide what happens to the session
+	return fmt.Errorf("%w: %s", ErrPassEnded, err.Error()) // the cause must not decide what happens to the session
 }

@@ -19,7 +19,7 @@ func (s *countedStream) Received() uint64 { return s.bytes }
 func (s *countedStream) Messages() uint64 { return s.messages }
 
 func TestAPassIsOnlyDueIfItIsFasterThanTheStream(t *testing.T) {
-	t.Setenv(TestEnv, "")
+	t.Setenv(CatchUpTestEnv, "")
 	for _, tt := range []struct {
 		name      string
 		behind    bool
@@ -31,7 +31,7 @@ func TestAPassIsOnlyDueIfItIsFasterThanTheStream(t *testing.T) {
 		{"mostly tables that are not published", true, 200, 5000, 0},
 		{"wide rows", true, 2000, 2100, 0},
 	} {
-		r, s := New(1, zerolog.Nop()), &countedStream{behind: tt.behind}
+		r, s := NewCatchUp(1, zerolog.Nop()), &countedStream{behind: tt.behind}
 		now, passes := time.Now(), 0
 		for end := now.Add(askEvery); now.Before(end); now = now.Add(watchFor / 4) {
 			s.messages += 1000
@@ -47,9 +47,9 @@ func TestAPassIsOnlyDueIfItIsFasterThanTheStream(t *testing.T) {
 }
 
 func TestSmallMessagesLowerTheThresholdOfAPass(t *testing.T) {
-	t.Setenv(TestEnv, "")
+	t.Setenv(CatchUpTestEnv, "")
 	for wal, want := range map[uint64]checkpoint.LSN{500: minBacklog, 128: minBacklog / 2, 10: minBacklog / 4} {
-		r, s, now := New(1, zerolog.Nop()), &countedStream{behind: true}, time.Now()
+		r, s, now := NewCatchUp(1, zerolog.Nop()), &countedStream{behind: true}, time.Now()
 		r.due(s, 0, func() time.Time { return now })
 		s.messages, s.bytes = 1000, 1000*wal
 		r.due(s, checkpoint.LSN(1000*wal), func() time.Time { return now.Add(watchFor) })

@@ -43,10 +43,10 @@ func TestAPassNeedsALimitForItsFileAndANearRestart(t *testing.T) {
 	}
 	try := func(user string, from checkpoint.LSN) (ran bool, text string) {
 		var log strings.Builder
-		r := New(1, zerolog.New(&log))
+		r := NewCatchUp(1, zerolog.New(&log))
 		r.minBacklog = 1
 		err := r.pass(t.Context(), source(user), from, func(checkpoint.LSN, []byte) error { return nil })
-		return errors.Is(err, ErrEnded), log.String()
+		return errors.Is(err, ErrPassEnded), log.String()
 	}
 
 	if ran, log := try("", far); ran || log != "" {
@@ -80,8 +80,8 @@ func TestAPassNeedsALimitForItsFileAndANearRestart(t *testing.T) {
 }
 
 func TestRangesShrinkIfTheirChangesAreLargerThanTheirWAL(t *testing.T) {
-	t.Setenv(TestEnv, "")
-	r := New(1, zerolog.Nop())
+	t.Setenv(CatchUpTestEnv, "")
+	r := NewCatchUp(1, zerolog.Nop())
 	for expansion, want := range map[float64]checkpoint.LSN{0: maxRange, 0.5: maxRange, 4: fileTarget / 4} {
 		if r.expansion = expansion; r.rangeSize() != want {
 			t.Errorf("expansion %v: ranges of %d bytes, want %d", expansion, r.rangeSize(), want)
@@ -96,7 +96,7 @@ func TestWaitingReadsAreDelayedForOnlyOneBacklog(t *testing.T) {
 	server, err := replication.NewConnector(pg.DSN(), "test")(t.Context())
 	must(t, err)
 	defer server.Close(t.Context())
-	r := New(1, zerolog.Nop())
+	r := NewCatchUp(1, zerolog.Nop())
 	r.minBacklog, r.eager = 1, true
 	for i, step := range []struct{ readsWait, passes bool }{{true, true}, {true, false}, {false, true}, {true, true}} {
 		from, err := checkpoint.ParseLSN(pg.Value(`SELECT pg_current_wal_insert_lsn()`))
@@ -106,7 +106,7 @@ func TestWaitingReadsAreDelayedForOnlyOneBacklog(t *testing.T) {
 			Server: server, Slot: "s", Publications: []string{"p"}, ReadsWait: func() bool { return step.readsWait },
 			Config: func() (*pgconn.Config, error) { return replication.WalsenderConfig(pg.DSN(), "test") },
 		})(t.Context(), from, func(checkpoint.LSN, []byte) error { return nil })
-		if errors.Is(err, ErrEnded) != step.passes {
+		if errors.Is(err, ErrPassEnded) != step.passes {
 			t.Errorf("backlog %d: got %v, want %+v", i, err, step)
 		}
 	}

@@ -52,7 +52,7 @@ type pass struct {
 	from, to  checkpoint.LSN
 	walEnd    checkpoint.LSN   // when it was planned
 	ends      []checkpoint.LSN // of the ranges
-	anyReread bool             // see TestEnv
+	anyReread bool             // see CatchUpTestEnv
 
 	conns []*connection // one for each reader; plan opens them
 	sent  bool          // belongs to the reader whose turn it is

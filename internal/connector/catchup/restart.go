@@ -42,18 +42,18 @@ SELECT pg_catalog.pg_drop_replication_slot(slot_name)
 
 // MoveRestart moves the slot's restart_lsn past the backlog, if a pass has ended the last session. Its stream must be
 // closed. A failure costs only time, as when a standby instance has taken the slot.
-func (r *Reader) MoveRestart(ctx context.Context, sessionErr error) {
+func (r *CatchUp) MoveRestart(ctx context.Context, sessionErr error) {
 	s := r.passed
 	r.passed = nil
-	failed := sessionErr != nil && !errors.Is(sessionErr, ErrEnded) // the server may be unreachable
+	failed := sessionErr != nil && !errors.Is(sessionErr, ErrPassEnded) // the server may be unreachable
 	if s == nil || failed {
 		return
 	}
-	killpoint.At(killpoint.BacklogClosed)
+	killpoint.KillAt(killpoint.BacklogClosed)
 	began := time.Now()
 	err := s.moveRestart(ctx)
 	if err == nil {
-		killpoint.At(killpoint.RestartMoved)
+		killpoint.KillAt(killpoint.RestartMoved)
 		r.log.Debug().Dur("took_seconds", time.Since(began)).Msg("moved the slot's restart_lsn")
 	} else if ctx.Err() == nil {
 		r.log.Info().AnErr("cause", err).Msg("cannot move the slot's restart_lsn; the server reads the backlog again")

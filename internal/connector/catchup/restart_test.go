@@ -22,7 +22,7 @@ import (
 type handOver struct {
 	t      *testing.T
 	pg     *harness.PG
-	reader *Reader
+	reader *CatchUp
 	log    strings.Builder
 }
 
@@ -32,7 +32,7 @@ CREATE TYPE triple AS (a int, b int, c int); CREATE TABLE t (v text); CREATE TAB
 CREATE PUBLICATION p FOR TABLE t, typed; SET synchronous_commit = on`)
 	pg.Exec(`SELECT pg_create_logical_replication_slot('s', 'pgoutput')`)
 	h := &handOver{t: t, pg: pg}
-	h.reader = New(inTandem, zerolog.New(&h.log))
+	h.reader = NewCatchUp(inTandem, zerolog.New(&h.log))
 	h.reader.minBacklog, h.reader.eager = 1, true
 	return h
 }
@@ -100,7 +100,7 @@ func (h *handOver) pass() checkpoint.LSN {
 	s := h.stream(true)
 	for {
 		ev, err := s.Next(ctx)
-		if errors.Is(err, ErrEnded) {
+		if errors.Is(err, ErrPassEnded) {
 			must(h.t, s.Close(ctx))
 			return s.Confirmed()
 		}
@@ -114,7 +114,7 @@ func (h *handOver) pass() checkpoint.LSN {
 // move expects MoveRestart to succeed, and to leave the confirmed LSN alone.
 func (h *handOver) move(confirmed checkpoint.LSN) {
 	h.t.Helper()
-	h.reader.MoveRestart(h.t.Context(), ErrEnded)
+	h.reader.MoveRestart(h.t.Context(), ErrPassEnded)
 	if got := h.lsn("confirmed_flush_lsn"); got != confirmed || strings.Contains(h.log.String(), "cause") {
 		h.t.Fatalf("the slot is confirmed up to %s, want %s\n%s", got, confirmed, &h.log)
 	}
@@ -186,7 +186,7 @@ func TestRestartIsLeftToAnInstanceThatHasTakenTheSlot(t *testing.T) {
 	h.writeBacklog()
 	h.pass()
 	other := h.stream(false)
-	h.reader.MoveRestart(t.Context(), ErrEnded)
+	h.reader.MoveRestart(t.Context(), ErrPassEnded)
 	holder := h.pg.Value(`SELECT active_pid FROM pg_replication_slots WHERE slot_name = 's'`)
 	if holder != fmt.Sprint(other.PID()) || !strings.Contains(h.log.String(), "is active") {
 		t.Errorf("process %s has the slot, want %d\n%s", holder, other.PID(), &h.log)
@@ -194,7 +194,7 @@ func TestRestartIsLeftToAnInstanceThatHasTakenTheSlot(t *testing.T) {
 }
 
 func TestAFailedSessionIsNotDelayedByAMove(t *testing.T) {
-	r := New(1, zerolog.Nop())
+	r := NewCatchUp(1, zerolog.Nop())
 	r.passed = &Source{Config: func() (*pgconn.Config, error) {
 		t.Error("the server was asked")
 		return nil, io.EOF

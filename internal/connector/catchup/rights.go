@@ -11,8 +11,8 @@ import (
 // FileLimit returns the highest temp_file_limit under which a pass runs.
 func FileLimit() string { return fmt.Sprintf("%dMB", fileLimit>>20) }
 
-// Allowed reports whether the role of conn has the right that a pass needs. It changes nothing.
-func Allowed(ctx context.Context, conn *replication.Conn) (bool, error) {
+// MayCatchUp reports whether the role of conn has the right that a pass needs. It changes nothing.
+func MayCatchUp(ctx context.Context, conn *replication.Conn) (bool, error) {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return false, fmt.Errorf("try to set temp_file_limit: %w", err)

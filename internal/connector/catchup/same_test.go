@@ -88,7 +88,7 @@ func write(t *testing.T, pg *harness.PG, seed uint64) {
 
 // read returns the events from a copy of the slot. Like a connector, it confirms what it has, and starts a new stream
 // if one ends on purpose.
-func read(t *testing.T, pg *harness.PG, slot string, spool int64, reader *Reader) (events []string, restarts int) {
+func read(t *testing.T, pg *harness.PG, slot string, spool int64, reader *CatchUp) (events []string, restarts int) {
 	ctx, cancel := context.WithTimeout(t.Context(), harness.DefaultTimeout)
 	defer cancel()
 	pg.Exec(`SELECT pg_copy_logical_replication_slot($1, $2)`, pg.Name, slot)
@@ -139,10 +139,10 @@ func read(t *testing.T, pg *harness.PG, slot string, spool int64, reader *Reader
 				return events, restarts
 			}
 			if whole && ev.Kind == replication.KindCommit && len(events) > began+400 {
-				err = ErrEnded // it has probably passed the large transaction
+				err = ErrPassEnded // it has probably passed the large transaction
 			}
 		}
-		if whole = errors.Is(err, replication.ErrStreamed); !whole && !errors.Is(err, ErrEnded) {
+		if whole = errors.Is(err, replication.ErrStreamed); !whole && !errors.Is(err, ErrPassEnded) {
 			t.Fatalf("%s, after %d events and %d restarts, at %s: %v", slot, len(events), restarts, at, err)
 		}
 		s.Confirm(at)
@@ -174,7 +174,7 @@ CREATE PUBLICATION "The Tables" FOR TABLE shared, own0, own1, own2, parted WITH 
 			pg.Exec(`SET synchronous_commit = on; SELECT pg_logical_emit_message(true, 'last', '')`)
 
 			want, _ := read(t, pg, pg.Name+"_plain", 0, nil)
-			t.Setenv(TestEnv, fmt.Sprint(256<<10))
+			t.Setenv(CatchUpTestEnv, fmt.Sprint(256<<10))
 			for name, way := range map[string]struct {
 				spool   int64
 				readers int
@@ -184,7 +184,7 @@ CREATE PUBLICATION "The Tables" FOR TABLE shared, own0, own1, own2, parted WITH 
 			} {
 				var log strings.Builder
 				slot := pg.Name + "_" + name
-				got, restarts := read(t, pg, slot, way.spool, New(way.readers, zerolog.New(&log)))
+				got, restarts := read(t, pg, slot, way.spool, NewCatchUp(way.readers, zerolog.New(&log)))
 				t.Logf("%s: %d events, %d restarts", name, len(got), restarts)
 				if diff := cmp.Diff(want, got); diff != "" {
 					t.Errorf("seed %d, %s (-plain +got):\n%.3000s", seed, name, diff)
@@ -198,7 +198,7 @@ CREATE PUBLICATION "The Tables" FOR TABLE shared, own0, own1, own2, parted WITH 
 				}
 			}
 			var log strings.Builder
-			costly := New(1, zerolog.New(&log))
+			costly := NewCatchUp(1, zerolog.New(&log))
 			costly.perTable = 1 << 30
 			read(t, pg, pg.Name+"_costly", 0, costly)
 			if log.Len() > 0 {

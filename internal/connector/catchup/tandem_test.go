@@ -16,7 +16,7 @@ import (
 
 func TestTwoReadersHandTheirPositionOn(t *testing.T) {
 	const rows = 300
-	t.Setenv(TestEnv, fmt.Sprint(pageBoundary))
+	t.Setenv(CatchUpTestEnv, fmt.Sprint(pageBoundary))
 	pg := harness.Postgres(t, harness.Dedicated())
 	pg.Exec(`CREATE ROLE reader LOGIN REPLICATION PASSWORD 'p'; ALTER ROLE reader SET temp_file_limit = '1MB';
 CREATE TABLE t (v text); CREATE TABLE unpublished (LIKE t); CREATE PUBLICATION p FOR TABLE t`)
@@ -45,7 +45,7 @@ END LOOP; END $$`, rows))
 		pg.Exec(`SET synchronous_commit = on; ` + step.sql)
 		var log strings.Builder
 		got := 0
-		err := New(2, zerolog.New(&log)).pass(t.Context(), source, from, func(_ checkpoint.LSN, msg []byte) error {
+		err := NewCatchUp(2, zerolog.New(&log)).pass(t.Context(), source, from, func(_ checkpoint.LSN, msg []byte) error {
 			if len(msg) == 0 || msg[0] != 'I' {
 				return nil
 			}
@@ -54,7 +54,7 @@ END LOOP; END $$`, rows))
 			}
 			return nil
 		})
-		if !errors.Is(err, ErrEnded) || got != rows || !strings.Contains(log.String(), step.log) {
+		if !errors.Is(err, ErrPassEnded) || got != rows || !strings.Contains(log.String(), step.log) {
 			t.Errorf("%s: %d rows, error %v, log %s", step.sql, got, err, log.String())
 		}
 		pg.WaitValue("0", `SELECT count(*) FROM pg_stat_activity WHERE usename = 'reader'`)

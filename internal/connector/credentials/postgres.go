@@ -84,7 +84,7 @@ func sourceToken(ctx context.Context, c config.Config) (token, error) {
 
 // parseLogin returns the zero Login if dsn is empty or invalid. Parsing also reads ~/.pgpass or PGPASSFILE.
 func parseLogin(dsn config.DSN) replication.Login {
-	c, err := pgconn.ParseConfig(libpq.Rewrite(dsn.Reveal()))
+	c, err := pgconn.ParseConfig(libpq.RewriteDSN(dsn.Reveal()))
 	if err != nil || dsn.IsZero() {
 		return replication.Login{}
 	}

@@ -18,7 +18,7 @@ func loadTLS(path string, t config.TLS) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if t.CA != "" {
 		var err error
-		if c.RootCAs, err = textfile.CertPool(t.CA); err != nil {
+		if c.RootCAs, err = textfile.ReadCertPool(t.CA); err != nil {
 			return nil, fmt.Errorf("%s.ca: %w", path, err)
 		}
 		if t.Verify == config.VerifyCA {
@@ -27,7 +27,7 @@ func loadTLS(path string, t config.TLS) (*tls.Config, error) {
 		}
 	}
 	if t.Cert != "" {
-		pair, err := textfile.KeyPair(t.Cert, t.Key)
+		pair, err := textfile.ReadKeyPair(t.Cert, t.Key)
 		if err != nil {
 			return nil, fmt.Errorf("%s.cert and key: %w", path, err)
 		}

@@ -14,14 +14,14 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// Cursor follows the changes of one source transaction.
+// CutCursor follows the changes of one source transaction.
 //
 // Invariants, once Locate has seen a change:
 //
 //  1. Its Seq is below the stored cut's Changes if and only if it lies before that cut. So other code may compare
 //     Seq with Position.Skip.
 //  2. The changes after the cut are numbered from Changes on, so positions only grow.
-type Cursor struct {
+type CutCursor struct {
 	stored, next     checkpoint.Cut // the one at the start, if any, and the one after the last change that follows it
 	storedAt, nextAt checkpoint.Place
 	commitTime       time.Time
@@ -31,9 +31,9 @@ type Cursor struct {
 	inTruncate bool
 }
 
-// Begin returns the Cursor of a transaction. delivered is the position at its start.
-func Begin(txn *replication.Transaction, delivered checkpoint.Position) Cursor {
-	k := Cursor{next: checkpoint.Cut{CommitLSN: txn.CommitLSN}, commitTime: txn.CommitTime}
+// NewCutCursor returns the CutCursor of a transaction. delivered is the position at its start.
+func NewCutCursor(txn *replication.Transaction, delivered checkpoint.Position) CutCursor {
+	k := CutCursor{next: checkpoint.Cut{CommitLSN: txn.CommitLSN}, commitTime: txn.CommitTime}
 	if delivered.Cut.CommitLSN == txn.CommitLSN {
 		k.stored, k.storedAt = delivered.Cut, delivered.CutAt
 		k.next, k.nextAt = k.stored, k.storedAt
@@ -43,7 +43,7 @@ func Begin(txn *replication.Transaction, delivered checkpoint.Position) Cursor {
 
 // Locate must be called for each change of the transaction, before anything reads its Seq. It renumbers the change,
 // and reports whether it lies before the stored cut.
-func (k *Cursor) Locate(c *replication.Change) (delivered bool) {
+func (k *CutCursor) Locate(c *replication.Change) (delivered bool) {
 	if c.LSN != k.seen.LSN {
 		k.seen = checkpoint.Place{LSN: c.LSN}
 	}
@@ -67,7 +67,7 @@ func (k *Cursor) Locate(c *replication.Change) (delivered bool) {
 	return false
 }
 
-func (k *Cursor) beforeCut(op replication.Op) bool {
+func (k *CutCursor) beforeCut(op replication.Op) bool {
 	switch last := k.storedAt; {
 	case k.stored.Changes == 0:
 		return false
@@ -85,13 +85,13 @@ func (k *Cursor) beforeCut(op replication.Op) bool {
 }
 
 // Row returns the place of the last change, if that is a row.
-func (k *Cursor) Row() checkpoint.Place { return k.seen }
+func (k *CutCursor) Row() checkpoint.Place { return k.seen }
 
 // Changes returns the number of changes so far, including those before the stored cut.
-func (k *Cursor) Changes() uint64 { return k.next.Changes }
+func (k *CutCursor) Changes() uint64 { return k.next.Changes }
 
 // Cut returns p, cut after the last change.
-func (k *Cursor) Cut(p checkpoint.Position) checkpoint.Position {
+func (k *CutCursor) Cut(p checkpoint.Position) checkpoint.Position {
 	return checkpoint.Position{
 		LSN: p.LSN, CommitLSN: k.next.CommitLSN, CommitTime: k.commitTime, Cut: k.next, CutAt: k.nextAt,
 	}
@@ -99,13 +99,13 @@ func (k *Cursor) Cut(p checkpoint.Position) checkpoint.Position {
 
 // MayCut reports whether the transaction may be cut after the last change. The tables of one TRUNCATE share a WAL
 // record, and another walsender may list other tables. So they stay in one batch.
-func (k *Cursor) MayCut() bool { return !k.inTruncate }
+func (k *CutCursor) MayCut() bool { return !k.inTruncate }
 
 // ByCount reports whether the stored cut has only a number of changes, as in formats before 1.4.
-func (k *Cursor) ByCount() bool { return k.stored.Changes > 0 && k.storedAt.IsZero() }
+func (k *CutCursor) ByCount() bool { return k.stored.Changes > 0 && k.storedAt.IsZero() }
 
 // Commit returns a refusal if the transaction has ended before the stored cut was found.
-func (k *Cursor) Commit(txn *replication.Transaction) error {
+func (k *CutCursor) Commit(txn *replication.Transaction) error {
 	if !k.ByCount() || k.count >= k.stored.Changes {
 		return nil
 	}

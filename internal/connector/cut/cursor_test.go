@@ -61,7 +61,7 @@ func TestEveryRestartContinuesAtTheSameChange(t *testing.T) {
 		delivered, nextSeq := map[int]int{}, uint64(0)
 	sessions:
 		for {
-			k := Begin(txn, at)
+			k := NewCutCursor(txn, at)
 			for _, w := range send(r, wal) {
 				c := &replication.Change{Op: w.op, LSN: w.lsn, Txn: txn}
 				before := k.Locate(c)
@@ -97,7 +97,7 @@ func TestEveryRestartContinuesAtTheSameChange(t *testing.T) {
 
 func TestACutWithOnlyACountResumesOrIsRefused(t *testing.T) {
 	for changes, want := range map[int][]bool{1: {true}, 2: {true, true}, 3: {true, true, false}} {
-		k := Begin(txn, checkpoint.Position{Cut: checkpoint.Cut{CommitLSN: txn.CommitLSN, Changes: 2}})
+		k := NewCutCursor(txn, checkpoint.Position{Cut: checkpoint.Cut{CommitLSN: txn.CommitLSN, Changes: 2}})
 		var got []bool
 		for range changes {
 			got = append(got, k.Locate(&replication.Change{Op: replication.OpCreate, LSN: 8, Txn: txn}))

@@ -86,7 +86,7 @@ func Neighbours(ctx context.Context, conn *replication.Conn) (map[string]Neighbo
 func (n Neighbour) withPublication(claim replication.Claim, outboxes []string) Neighbour {
 	n.slot, n.hasSlot, n.outboxes = claim.Owner.Slot, claim.SlotFound, append(n.outboxes, outboxes...)
 	n.publications = append(n.publications, claim.Publication)
-	routes, found := routenote.Parse[recordedRoute](claim.Comment)
+	routes, found := routenote.ParseRouteNote[recordedRoute](claim.Comment)
 	if !found {
 		return n
 	}
@@ -121,7 +121,7 @@ func (s *Sender) Record(ctx context.Context, conn *replication.Conn) error {
 	if err != nil {
 		return err
 	}
-	comment, err := routenote.Replace(*old, s.toRecord(all))
+	comment, err := routenote.ReplaceRouteNote(*old, s.toRecord(all))
 	if err != nil || comment == *old {
 		return err
 	}

@@ -83,10 +83,10 @@ func (s *Sender) findSenders(ctx context.Context, cl *kafka.Client) (found []*fo
 	if err := pgsession.Set(ctx, conn, pgsession.Settings{"statement_timeout": "3s"}); err != nil {
 		return nil, err
 	}
-	in := routing.Input{Options: s.spec.Router, Lookup: lookup.New(ctx, conn)}
+	in := routing.RouterInput{Options: s.spec.Router, Lookup: lookup.New(ctx, conn)}
 	in.Options.Encoding = router.Encoding{} // no schema may be registered
 	finder := &undelivered.Finder{Conn: conn}
-	if finder.Router, err = routing.NewStatic(in); err != nil {
+	if finder.Router, err = routing.NewStaticRouter(in); err != nil {
 		return nil, err
 	}
 	return s.searchOutboxes(ctx, cl, finder)
@@ -126,7 +126,7 @@ func (s *Sender) sampleOutbox(ctx context.Context, f *undelivered.Finder, table 
 	if err != nil || rows == nil {
 		return nil, err
 	}
-	t, err := outbox.ReadTable(ctx, f.Conn, f.Router, rows.Relation, outbox.Keep)
+	t, err := outbox.ReadTable(ctx, f.Conn, f.Router, rows.Relation, outbox.AfterKeep)
 	uses, usesErr := f.Router.OutboxUses(rows.Relation)
 	if err := errors.Join(err, usesErr); err != nil {
 		return nil, err

@@ -27,7 +27,7 @@ func (s *Sender) toRecord(all map[string]Neighbour) []recordedRoute {
 	sent := slices.Clone(s.routes)
 	for _, r := range s.routes {
 		_, hasKept := routeOf(all[s.spec.Router.Name].kept, r.Outbox) // a later after: mark leaves those rows alone
-		list = append(list, recordedRoute{route: r, Keeps: hasKept || s.spec.After.Of(r.Outbox) == outbox.Keep})
+		list = append(list, recordedRoute{route: r, Keeps: hasKept || s.spec.After.Of(r.Outbox) == outbox.AfterKeep})
 	}
 	for name, n := range all {
 		if name != s.spec.Router.Name {

@@ -30,15 +30,15 @@ type Roots interface {
 	// Captures reports whether a table is selected, and goes to the topic of root under its current name.
 	Captures(root, oid uint32) bool
 	// Lose applies source.dropped-partitions. It returns false if the topic is meant to keep the rows.
-	Lose(l Loss, names []string) (adopts bool)
+	Lose(l ChildLoss, names []string) (adopts bool)
 	// Resend has a child read again.
 	Resend(oid uint32)
 	// Unsettled reports whether a table has a mark or a repair.
 	Unsettled(root uint32) bool
 }
 
-// Loss is how children have departed.
-type Loss struct {
+// ChildLoss is how children have departed.
+type ChildLoss struct {
 	Root    uint32
 	Dropped bool // and not NO INHERIT
 	Keyless bool
@@ -47,8 +47,8 @@ type Loss struct {
 // maxAdopted limits the checkpoint of a connector whose warnings nobody answers.
 const maxAdopted = 1000
 
-// Tracker holds checkpoint.Bindings.Children. It belongs to the loop's goroutine.
-type Tracker struct {
+// ChildTracker holds checkpoint.Bindings.Children. It belongs to the loop's goroutine.
+type ChildTracker struct {
 	// OnAbandon, if not nil, is called for a former child whose rows no repair will delete any more.
 	OnAbandon func(child string)
 
@@ -65,9 +65,9 @@ type child struct {
 	leftAt checkpoint.LSN // what the stream must pass before it departs; 0 until a poll has missed it
 }
 
-// NewTracker resumes from a checkpoint.
-func NewTracker(b *checkpoint.Bindings, l Lineage, r Roots, log zerolog.Logger) *Tracker {
-	t := &Tracker{lineage: l, roots: r, log: log, byName: map[string][]*child{}}
+// NewChildTracker resumes from a checkpoint.
+func NewChildTracker(b *checkpoint.Bindings, l Lineage, r Roots, log zerolog.Logger) *ChildTracker {
+	t := &ChildTracker{lineage: l, roots: r, log: log, byName: map[string][]*child{}}
 	for _, c := range b.Clone().Children {
 		t.byName[c.Name] = append(t.byName[c.Name], &child{Child: c})
 	}
@@ -75,7 +75,7 @@ func NewTracker(b *checkpoint.Bindings, l Lineage, r Roots, log zerolog.Logger) 
 }
 
 // Writes records that a table sends records under a name. It need not be a child.
-func (t *Tracker) Writes(name string, oid uint32, keyless bool) {
+func (t *ChildTracker) Writes(name string, oid uint32, keyless bool) {
 	now, listed := checkpoint.Child{Root: t.lineage.RootOID(oid), OID: oid, Name: name, Keyless: keyless}, false
 	now.RootName = t.lineage.Name(now.Root)
 	for _, c := range slices.Clone(t.byName[name]) {
@@ -94,7 +94,7 @@ func (t *Tracker) Writes(name string, oid uint32, keyless bool) {
 // under the name, so a child that was only renamed must send its rows again:
 //
 //	ALTER TABLE today RENAME TO yesterday; CREATE TABLE today (…) INHERITS (root)
-func (t *Tracker) passName(c *child, to uint32) {
+func (t *ChildTracker) passName(c *child, to uint32) {
 	if c.OID == to || t.hasLeft(c) {
 		t.remove(c)
 	} else if !c.Displaced {
@@ -104,7 +104,7 @@ func (t *Tracker) passName(c *child, to uint32) {
 }
 
 // Displaced returns the children that may still have rows under a name which another table has taken.
-func (t *Tracker) Displaced(name string) (oids []uint32) {
+func (t *ChildTracker) Displaced(name string) (oids []uint32) {
 	for _, c := range t.byName[name] {
 		if c.Displaced {
 			oids = append(oids, c.OID)
@@ -114,13 +114,13 @@ func (t *Tracker) Displaced(name string) (oids []uint32) {
 }
 
 // Lists reports whether Writes has recorded a child with its current root.
-func (t *Tracker) Lists(name string, oid uint32) bool {
+func (t *ChildTracker) Lists(name string, oid uint32) bool {
 	return slices.ContainsFunc(t.byName[name], func(c *child) bool {
 		return c.OID == oid && c.Root != 0 && c.Root == t.lineage.RootOID(oid) && !c.Departed && !c.Displaced
 	})
 }
 
-func (t *Tracker) remove(c *child) {
+func (t *ChildTracker) remove(c *child) {
 	t.byName[c.Name] = slices.DeleteFunc(t.byName[c.Name], func(other *child) bool { return other == c })
 	if len(t.byName[c.Name]) == 0 {
 		delete(t.byName, c.Name)
@@ -129,7 +129,7 @@ func (t *Tracker) remove(c *child) {
 }
 
 // all returns the children, oldest first.
-func (t *Tracker) all() []*child {
+func (t *ChildTracker) all() []*child {
 	all := slices.Concat(slices.Collect(maps.Values(t.byName))...)
 	slices.SortFunc(all, func(a, b *child) int {
 		return cmp.Or(cmp.Compare(a.OID, b.OID), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Root, b.Root))
@@ -138,15 +138,15 @@ func (t *Tracker) all() []*child {
 }
 
 // hasLeft reports whether a query on the root lacks a child's rows.
-func (t *Tracker) hasLeft(c *child) bool {
+func (t *ChildTracker) hasLeft(c *child) bool {
 	exists, _ := t.lineage.Exists(c.OID)
 	return !exists || !slices.Contains(t.lineage.InheritsFrom(c.OID), c.Root)
 }
 
-func (t *Tracker) isLeaving(c *child) bool { return c.Root != 0 && !c.Departed && t.hasLeft(c) }
+func (t *ChildTracker) isLeaving(c *child) bool { return c.Root != 0 && !c.Departed && t.hasLeft(c) }
 
 // followTopic keeps a child's records with the table that has their topic, after DROP TABLE root CASCADE or a rename.
-func (t *Tracker) followTopic(c *child) {
+func (t *ChildTracker) followTopic(c *child) {
 	was := c.Child
 	exists, _ := t.lineage.Exists(c.Root)
 	if name := t.lineage.Name(c.Root); exists && t.roots.SameTopic(name, c.RootName) {
@@ -159,7 +159,7 @@ func (t *Tracker) followTopic(c *child) {
 }
 
 // isMoot reports whether nothing is left to account for.
-func (t *Tracker) isMoot(c *child) bool {
+func (t *ChildTracker) isMoot(c *child) bool {
 	if c.Displaced { // it must never depart, because the name has another table's rows too
 		return t.hasLeft(c) || !t.roots.Unsettled(c.OID)
 	}
@@ -179,9 +179,9 @@ func (t *Tracker) isMoot(c *child) bool {
 }
 
 // Polled acts on the children that a catalog poll at an LSN has missed. The stream has sent everything up to received.
-func (t *Tracker) Polled(poll, received checkpoint.LSN) {
-	var losses []Loss
-	lost := map[Loss][]*child{}
+func (t *ChildTracker) Polled(poll, received checkpoint.LSN) {
+	var losses []ChildLoss
+	lost := map[ChildLoss][]*child{}
 	for _, c := range t.all() {
 		t.followTopic(c)
 		if t.isMoot(c) {
@@ -197,7 +197,7 @@ func (t *Tracker) Polled(poll, received checkpoint.LSN) {
 		if received < max(c.leftAt, dropped) {
 			continue
 		}
-		l := Loss{Root: c.Root, Dropped: !exists, Keyless: c.Keyless}
+		l := ChildLoss{Root: c.Root, Dropped: !exists, Keyless: c.Keyless}
 		if lost[l] == nil {
 			losses = append(losses, l)
 		}
@@ -208,7 +208,7 @@ func (t *Tracker) Polled(poll, received checkpoint.LSN) {
 	}
 }
 
-func (t *Tracker) depart(l Loss, children []*child) {
+func (t *ChildTracker) depart(l ChildLoss, children []*child) {
 	var names []string
 	for _, c := range children {
 		names = append(names, c.Name)
@@ -232,7 +232,7 @@ func (t *Tracker) depart(l Loss, children []*child) {
 }
 
 // Adopted returns the names of the former children whose records count as those of root.
-func (t *Tracker) Adopted(root uint32) (names []string) {
+func (t *ChildTracker) Adopted(root uint32) (names []string) {
 	for _, c := range t.all() {
 		if c.Departed && c.Root == root {
 			names = append(names, c.Name)
@@ -242,7 +242,7 @@ func (t *Tracker) Adopted(root uint32) (names []string) {
 }
 
 // Leaving returns the roots that a table has left by NO INHERIT, at a place that the stream may not have reached.
-func (t *Tracker) Leaving(name string, oid uint32) (roots []uint32) {
+func (t *ChildTracker) Leaving(name string, oid uint32) (roots []uint32) {
 	for _, c := range t.byName[name] {
 		if c.OID == oid && t.isLeaving(c) && !slices.Contains(t.lineage.InheritsFrom(oid), c.Root) {
 			roots = append(roots, c.Root)
@@ -252,7 +252,7 @@ func (t *Tracker) Leaving(name string, oid uint32) (roots []uint32) {
 }
 
 // Finished reports whether each child that has left is accounted for.
-func (t *Tracker) Finished() bool {
+func (t *ChildTracker) Finished() bool {
 	return !slices.ContainsFunc(t.all(), func(c *child) bool {
 		if c.Root != 0 {
 			return t.isLeaving(c)
@@ -263,7 +263,7 @@ func (t *Tracker) Finished() bool {
 }
 
 // Bind returns b, or a copy of it that has the current children.
-func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
+func (t *ChildTracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 	if !t.changed {
 		return b
 	}

@@ -14,7 +14,7 @@ const root, first, second = 1, 2, 3
 
 // family is a root and the tables around it. It is the Lineage and the Roots of its Tracker.
 type family struct {
-	*Tracker
+	*ChildTracker
 	t       *testing.T
 	stored  *checkpoint.Bindings
 	dropped map[uint32]checkpoint.LSN
@@ -29,7 +29,7 @@ type family struct {
 
 func newFamily(t *testing.T) *family {
 	f := &family{t: t, dropped: map[uint32]checkpoint.LSN{}, parted: map[uint32]bool{}}
-	f.Tracker = NewTracker(nil, f, f, zerolog.Nop())
+	f.ChildTracker = NewChildTracker(nil, f, f, zerolog.Nop())
 	f.Writes("s.a", first, false)
 	return f
 }
@@ -53,7 +53,7 @@ func (f *family) Unsettled(uint32) bool            { return f.marked }
 
 func (f *family) Resend(oid uint32) { f.resent = append(f.resent, oid) }
 
-func (f *family) Lose(Loss, []string) bool {
+func (f *family) Lose(ChildLoss, []string) bool {
 	f.losses++
 	f.marked = !f.keeps
 	return f.marked
@@ -63,7 +63,7 @@ func (f *family) Lose(Loss, []string) bool {
 func (f *family) expect(listed int, adopted ...string) {
 	f.t.Helper()
 	f.stored = f.Bind(f.stored)
-	f.Tracker = NewTracker(f.stored, f, f, zerolog.Nop())
+	f.ChildTracker = NewChildTracker(f.stored, f, f, zerolog.Nop())
 	if len(f.stored.Children) != listed || !slices.Equal(f.Adopted(root), adopted) {
 		f.t.Fatalf("got %+v, want %d children, and %v adopted", f.stored.Children, listed, adopted)
 	}

@@ -85,7 +85,7 @@ func ReadLayouts(ctx context.Context, conn *replication.Conn, tables []uint32) (
 	)
 	layouts := make(map[uint32]Layout, len(tables))
 	fields := []any{&oid, &table, &files, &names, &types, &categories, &filled, &values}
-	err := relist.ForEach(ctx, conn, fields, func() {
+	err := relist.RelistEach(ctx, conn, fields, func() {
 		columns := make([]Column, len(names))
 		for i, name := range names {
 			columns[i] = Column{Name: name, Type: types[i], Category: categories[i], Filled: filled[i]}

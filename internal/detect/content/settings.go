@@ -90,7 +90,7 @@ func (t Table) ruleOf(number int, c Column) string {
 	case t.Secrets == nil, slices.Contains(t.Hidden.Include, glob.ColumnEntry(c.Name)):
 		return ""
 	}
-	looksSecret := secretname.Looks(t.Layout.Table, c.Name, c.Category)
+	looksSecret := secretname.LooksSecret(t.Layout.Table, c.Name, c.Category)
 	if t.Secrets.Withheld(t.OID)[int16(number)] != "" || t.Secrets.Withholds(t.OID, c.Name, looksSecret) {
 		return omitted
 	}

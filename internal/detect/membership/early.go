@@ -56,7 +56,7 @@ func isFirstProofAfterRecords(old, proof checkpoint.Member) bool {
 	if old.OID != proof.OID || memberstate.HasLeft(proof) {
 		return false
 	}
-	return memberstate.Of(old) == memberstate.Named && old.Wrote != nil
+	return memberstate.StateOf(old) == memberstate.MemberNamed && old.Wrote != nil
 }
 
 // markIfUnread is for a table that has both early records and a proof. It sets the mark that no first read will.

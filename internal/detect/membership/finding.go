@@ -102,7 +102,7 @@ func (r *Report) Findings() (found []Finding) {
 		found = append(found, Finding{
 			Table: f.table, OID: f.member.OID, FormerOID: old.OID, Why: f.why(),
 			InDoubt: !f.need().Certain(), MayBeTruncate: f.rewrite != 0,
-			Gap:       policy.CauseOf(f.why()) == policy.Gap && !f.oftenHarmless,
+			Gap:       policy.CauseOf(f.why()) == policy.CauseGap && !f.oftenHarmless,
 			Retyped:   replaced || isCertain(rules.compareTypes(old, f.member)),
 			OtherKeys: otherKeySchema || len(rules.formerKeyTypes(old, f.member)) > 0,
 		})

@@ -93,7 +93,7 @@ func (m *Tracker) removable() (names []string) {
 	for table, member := range m.state.All() {
 		switch {
 		case memberstate.IsCaptured(member), !m.isIdle(table):
-		case auditstate.Decisions(member.Audit) != "": // an operator has decided about its topic
+		case auditstate.AuditDecisions(member.Audit) != "": // an operator has decided about its topic
 		case m.rules.isAnonymous(table) && inUse[m.rules.topicOf(table)]:
 			// The sweep of a neighbor would take its records for the neighbor's own.
 		default:

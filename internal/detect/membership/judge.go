@@ -39,7 +39,7 @@ func CanCompare(o router.Options) bool {
 type Rules struct {
 	keys    map[string][]string // source.keys
 	topic   func(schema, table string) string
-	sharing sharing.Func
+	sharing sharing.SharingFunc
 	// overrides is nil if no table has a partition-by.
 	overrides func(schema, table string) extras.Table
 	// debezium means that Member.Implied counts, and that a type's modifier decides how its values are written.

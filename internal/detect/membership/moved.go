@@ -14,7 +14,7 @@ import (
 
 // Moved marks a table whose earlier rows are in another topic.
 func (m *Tracker) Moved(t snapshot.Table) {
-	m.state.MarkDue(t, tablestate.Need{Cause: policy.Topic, Why: stale.WhyNewTopic})
+	m.state.MarkDue(t, tablestate.Need{Cause: policy.CauseTopic, Why: stale.WhyNewTopic})
 }
 
 // CompareTopic calls Moved if a table's last record went to another topic than the next one will. No poll may have seen

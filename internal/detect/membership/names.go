@@ -37,7 +37,7 @@ func (m *Tracker) repairIfWarned(table string, oid uint32) {
 	member := m.state.Member(table)
 	warnsWithoutRepair := len(m.state.Marks(table)) > 0 && member.Repair == nil
 	if member.OID == oid && warnsWithoutRepair {
-		need := tablestate.Need{Cause: policy.Gap, Why: stale.WhyRenamedWarned}
+		need := tablestate.Need{Cause: policy.CauseGap, Why: stale.WhyRenamedWarned}
 		m.state.MarkDueAt(table, oid, need, m.state.LastPoll().LSN)
 	}
 }

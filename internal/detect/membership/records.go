@@ -250,7 +250,7 @@ func (m *Tracker) ProbeKeys(received checkpoint.LSN, describe func(oid uint32) (
 const agreeingProbes = 2
 
 func needsProbe(member checkpoint.Member) bool {
-	if memberstate.Of(member) != memberstate.Proven || member.Outbox {
+	if memberstate.StateOf(member) != memberstate.MemberProven || member.Outbox {
 		return false
 	}
 	if member.Wrote == nil {

@@ -141,7 +141,7 @@ func TestAProofStaysOutOfTheCheckpointUntilTheStreamHasPassedItsPoll(t *testing.
 	if cp := b.stored(); cp.Members["s.a"].Entries[0].Row != 10 || cp.LastPoll.LSN != 100 {
 		t.Fatalf("stored too early: %+v", cp)
 	}
-	b.wantDue(110, policy.Gap) // the second poll has not put it off
+	b.wantDue(110, policy.CauseGap) // the second poll has not put it off
 	if cp := b.stored(); cp.Members["s.a"].Entries[0].Row != 11 || cp.LastPoll.LSN != 120 {
 		t.Fatalf("not stored: %+v", cp)
 	}
@@ -153,7 +153,7 @@ func TestALostPollLosesNothingAndALateOneRepeatsNothing(t *testing.T) {
 	b.poll()
 	b.Update(b.poll())
 	late := b.poll()
-	b.wantDue(b.end, policy.Gap)
+	b.wantDue(b.end, policy.CauseGap)
 	if !late.Outdated(b.View()) {
 		t.Error("a poll from before the last store may be repeated")
 	}
@@ -177,7 +177,7 @@ func TestMembersOfACheckpointWithoutSome(t *testing.T) {
 	b := newBench(t)
 	b.start(checkpoint.Checkpoint{Tables: map[uint32]checkpoint.TableProgress{7: {Table: "s.a"}}})
 	b.Update(b.poll())
-	b.wantDue(b.end, policy.Replaced)
+	b.wantDue(b.end, policy.CauseReplaced)
 }
 
 func TestAMarkOutlastsARestartAndADismissalAndIsNoWarning(t *testing.T) {
@@ -191,11 +191,11 @@ func TestAMarkOutlastsARestartAndADismissalAndIsNoWarning(t *testing.T) {
 	b.start(b.stored())
 	b.Update(b.poll())
 	b.wantDue(b.end - 1)
-	b.wantDue(b.end, policy.Key)
+	b.wantDue(b.end, policy.CauseKey)
 }
 
 func TestARepairDoesNotCoverTheOpenTransaction(t *testing.T) {
-	for received, want := range map[checkpoint.LSN][]string{100: {policy.Key}, 101: nil} {
+	for received, want := range map[checkpoint.LSN][]string{100: {policy.CauseKey}, 101: nil} {
 		b := newBench(t)
 		b.insert(100, "v")
 		b.CoverRecords("s.a", received)
@@ -206,7 +206,7 @@ func TestARepairDoesNotCoverTheOpenTransaction(t *testing.T) {
 }
 
 func TestOnlyTheKeyOfAReadContradictsTheRecords(t *testing.T) {
-	for readKey, want := range map[string][]string{"id": {policy.Key}, "v": nil} {
+	for readKey, want := range map[string][]string{"id": {policy.CauseKey}, "v": nil} {
 		b := newBench(t) // its proof has the key id
 		b.insert(100, "v")
 		b.Update(b.poll())
@@ -221,7 +221,7 @@ func TestAnImpliedKeyIsComparedLikeAnyOther(t *testing.T) {
 	b.ChosenKey = func(*replication.Change) []string { return []string{"v"} }
 	b.insert(101, "id", "v")
 	b.Update(b.poll())
-	b.wantDue(b.end, policy.Key)
+	b.wantDue(b.end, policy.CauseKey)
 }
 
 func TestAKeyIsLentUntilSeveralPollsHaveMissedIt(t *testing.T) {
@@ -234,7 +234,7 @@ func TestAKeyIsLentUntilSeveralPollsHaveMissedIt(t *testing.T) {
 		}
 		b.Update(b.poll())
 	}
-	b.wantDue(b.end, policy.Key)
+	b.wantDue(b.end, policy.CauseKey)
 	if key := b.insert(b.end).Key(); key != nil {
 		t.Errorf("the record still has the key %v", key)
 	}

@@ -237,7 +237,7 @@ func (p *Tracker) readAttached(root uint32, parts map[uint32]attachedPart, now t
 	log := p.log.With().Str("table", t.String()).Str("partitions", names).Logger()
 	s, known := p.schedule.Progress(root)
 	facts := policy.Facts{Wanted: p.schedule.Wanted(t), Partial: !t.Outbox && !t.Whole && !s.Whole}
-	switch reads := policy.Decide(policy.Attached, facts).Reads(); {
+	switch reads := policy.Decide(policy.OriginAttached, facts).Reads(); {
 	case facts.Wanted && !t.Outbox && s.State == checkpoint.TableWaiting && readsAllRows(s),
 		reads && s.State == checkpoint.TablePending && s.Began.IsZero() && readsAllRows(s):
 		// The scheduled read has not started and will include these rows.

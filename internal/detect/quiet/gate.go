@@ -15,8 +15,8 @@ import (
 // slot can send any more.
 const maxSkipped = 60
 
-// Gate decides which catalog polls of one session run their queries. It is not safe for concurrent use.
-type Gate struct {
+// QuietGate decides which catalog polls of one session run their queries. It is not safe for concurrent use.
+type QuietGate struct {
 	Logger zerolog.Logger
 
 	before    fingerprint // read before the latest full poll
@@ -32,7 +32,7 @@ type Gate struct {
 // changed. It is only called after a full poll has finished. captured holds the tables of that poll.
 //
 // If skip is false, the caller must run a full poll, and call Finished if that succeeds.
-func (g *Gate) Skip(
+func (g *QuietGate) Skip(
 	ctx context.Context, conn *replication.Conn, captured []uint32, due func() bool,
 ) (horizon checkpoint.XID, skip bool, err error) {
 	if g.denied {
@@ -60,7 +60,7 @@ func (g *Gate) Skip(
 
 // Finished ends a full poll. settled means that it has changed nothing and left nothing to retry. findings are its other
 // results, in a fixed order.
-func (g *Gate) Finished(settled bool, findings []string) {
+func (g *QuietGate) Finished(settled bool, findings []string) {
 	findings = append([]string{g.before.definitions}, findings...)
 	g.stable, g.findings = settled && slices.Equal(findings, g.findings), findings
 }

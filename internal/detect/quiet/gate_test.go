@@ -16,7 +16,7 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 type poller struct {
 	t    *testing.T
 	conn *replication.Conn
-	gate Gate
+	gate QuietGate
 }
 
 func newServer(t *testing.T, major int) *harness.PG {
@@ -27,12 +27,12 @@ func newServer(t *testing.T, major int) *harness.PG {
 }
 
 func newPoller(t *testing.T, pg *harness.PG) *poller {
-	p := &poller{t: t, conn: connect(t, pg)}
+	p := &poller{t: t, conn: connectPoller(t, pg)}
 	exec(t, p.conn, `SET ROLE plain`)
 	return p
 }
 
-func connect(t *testing.T, pg *harness.PG) *replication.Conn {
+func connectPoller(t *testing.T, pg *harness.PG) *replication.Conn {
 	conn, err := replication.Connect(t.Context(), pg.DSN(), "test")
 	if err != nil {
 		t.Fatal(err)
@@ -162,7 +162,7 @@ const statements = `
 func TestEveryDefinitionThatAPollReadsEndsTheQuiet(t *testing.T) {
 	harness.EachMajor(t, func(t *testing.T, major int) {
 		pg := newServer(t, major)
-		p, ddl := newPoller(t, pg), connect(t, pg)
+		p, ddl := newPoller(t, pg), connectPoller(t, pg)
 		p.expect(2, "the start")
 		for line := range strings.SplitSeq(strings.TrimSpace(statements), "\n") {
 			sql, since, _ := strings.Cut(line[2:], " -- ")

@@ -65,7 +65,7 @@ func startEmbedded() (*broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := child.Start(cmd, child.Identity{}, syscall.SIGKILL)
+	p, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ type Tab struct {
 	// Faults lists uncaught exceptions and violations of the content security policy.
 	Faults []string
 
-	process  *child.Process
+	process  *child.Child
 	to, from *os.File
 	reader   *bufio.Reader
 	profile  string
@@ -47,7 +47,7 @@ func Start() (*Tab, error) {
 		"--disable-background-networking", "--disable-extensions", "--disable-hang-monitor", "--hide-scrollbars",
 		"--ipc-connection-timeout=120", "--password-store=basic", "--user-data-dir="+profile, "about:blank")
 	cmd.ExtraFiles, cmd.Env = []*os.File{in, out}, append(os.Environ(), "TMPDIR="+profile)
-	t.process, err = child.Start(cmd, child.Identity{}, syscall.SIGKILL)
+	t.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
 	if err = errors.Join(err, in.Close(), out.Close()); err == nil {
 		err = t.attach()
 	}

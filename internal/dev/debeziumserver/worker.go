@@ -59,7 +59,7 @@ type Worker struct {
 	t       testing.TB
 	dir     string
 	url     string
-	process *child.Process
+	process *child.Child
 }
 
 // Start starts a worker, which is killed at the end of the test. To restart one, call Start with the same options.
@@ -72,7 +72,7 @@ func Start(t testing.TB, options Options) *Worker {
 	w.must(err)
 	defer log.Close() // the worker has a descriptor of its own
 	cmd.Stdout, cmd.Stderr = log, log
-	w.process, err = child.Start(cmd, child.Identity{}, syscall.SIGKILL)
+	w.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
 	w.must(err)
 	t.Cleanup(w.Kill)
 	w.Wait("Kafka Connect to start", func() bool { return strings.Contains(w.Log(), "Kafka Connect started") })

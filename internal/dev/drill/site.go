@@ -82,7 +82,7 @@ const (
 
 type connector struct {
 	admin   string // address
-	process *atomic.Pointer[child.Process]
+	process *atomic.Pointer[child.Child]
 }
 
 // site is the production system of the drill.
@@ -217,11 +217,11 @@ func (s *site) startSales() error {
 }
 
 // supervise keeps a program running, as systemd does.
-func (s *site) supervise(command string) *atomic.Pointer[child.Process] {
-	var current atomic.Pointer[child.Process]
+func (s *site) supervise(command string) *atomic.Pointer[child.Child] {
+	var current atomic.Pointer[child.Child]
 	s.background.Go(func() {
 		for pause := time.Duration(0); connect.Sleep(s.ctx, pause) == nil; pause = 2 * time.Second {
-			p, err := child.Start(s.shell(s.ctx, "exec "+command), child.Identity{}, syscall.SIGKILL)
+			p, err := child.StartChild(s.shell(s.ctx, "exec "+command), child.ChildUser{}, syscall.SIGKILL)
 			if err != nil {
 				fmt.Println(err)
 				continue

@@ -279,7 +279,7 @@ func TestReplayReachesTheAnchorCreationTime(t *testing.T) {
 // records, and returns its id.
 func (c *scenario) killedReplay(n int, args ...string) string {
 	c.t.Helper()
-	env := killpoint.Env + "=" + killpoint.Spec(killpoint.FirstProduced, n)
+	env := killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, n)
 	code, _, stderr := c.commandWith([]string{env}, append([]string{"replay"}, args...)...)
 	if code != -1 {
 		c.t.Fatalf("the replay ended with exit code %d instead of killing itself: %s", code, stderr)

@@ -261,7 +261,7 @@ CREATE TABLE random (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), `+columns+`)
 		if err != nil {
 			return false, err
 		}
-		state, err := auditstate.ParseState(cp.Members["public.numbered"].Audit)
+		state, err := auditstate.ParseAuditState(cp.Members["public.numbered"].Audit)
 		return !state.Events.Floor.At.IsZero(), err
 	})
 	b.pg.Exec("DELETE FROM numbered")

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	eagerPasses = catchup.TestEnv + "=1048576"
+	eagerPasses = catchup.CatchUpTestEnv + "=1048576"
 	// passRows are more than the stream and its socket hold.
 	passRows = 12_000
 )
@@ -67,7 +67,7 @@ func TestAStandbyInstanceTakesOverAtEachStepAfterABacklog(t *testing.T) {
 			c.pg.Exec(`CHECKPOINT`) // restart_lsn can move here
 			exec(fmt.Sprintf(`BEGIN; INSERT INTO t VALUES (%d)`, passRows+1))
 
-			first := c.launch(eagerPasses, killpoint.Env+"="+killpoint.Spec(step, 1))
+			first := c.launch(eagerPasses, killpoint.KillEnv+"="+killpoint.KillSpec(step, 1))
 			first.WaitLog(longTimeout, harness.Message(logmsg.SlotHeld))
 			first.Pause()
 			standby := c.startInstance(nil)

@@ -105,7 +105,7 @@ func (c *scenario) catchUp() {
 // Exactly n-1 of these transactions are committed.
 func (c *scenario) startWithKillAt(n int) {
 	c.t.Helper()
-	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.FirstProduced, n))
+	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, n))
 	c.waitStreaming()
 }
 

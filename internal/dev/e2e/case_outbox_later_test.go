@@ -268,7 +268,7 @@ func TestTheFirstEventOfAnOutboxWithoutASnapshotIsMarkedAfterAKill(t *testing.T)
 	c := newScenarioWithoutOutbox(t)
 	c.useAllTables()
 	c.setAfter(yamlMap{"table": "public.outbox*", "after": "mark", "snapshot": "none"})
-	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.Marking, 1))
+	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Marking, 1))
 	c.waitStreaming()
 	c.waitDelivered()
 	c.holdPolls() // so only the stream can reveal the table

@@ -292,7 +292,7 @@ func TestAnEventDeliveredAgainAfterACrashIsTheSame(t *testing.T) {
 		if attempt > 8 {
 			t.Fatal("no event was delivered twice")
 		}
-		c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.RecordsAcked, 2))
+		c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.RecordsAcked, 2))
 		c.waitKilled()
 	}
 	c.start()

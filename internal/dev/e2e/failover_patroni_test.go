@@ -87,12 +87,12 @@ func requirePatroni(t *testing.T, others ...string) {
 }
 
 // daemon runs a program in a server's directory.
-func (f *failover) daemon(pg *harness.PG, program string, args ...string) *child.Process {
+func (f *failover) daemon(pg *harness.PG, program string, args ...string) *child.Child {
 	return startDaemon(f.t, pg.Server.Dir(), program, args...)
 }
 
 // startDaemon runs a program in a directory and as its owner, until the test ends.
-func startDaemon(t *testing.T, dir, program string, args ...string) *child.Process {
+func startDaemon(t *testing.T, dir, program string, args ...string) *child.Child {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -108,7 +108,7 @@ func startDaemon(t *testing.T, dir, program string, args ...string) *child.Proce
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
 	cmd.Env = append(os.Environ(), "HOME="+dir)
-	p, err := child.Start(cmd, child.Identity{UID: owner.Uid, GID: owner.Gid, Set: os.Getuid() == 0}, syscall.SIGTERM)
+	p, err := child.StartChild(cmd, child.ChildUser{UID: owner.Uid, GID: owner.Gid, Set: os.Getuid() == 0}, syscall.SIGTERM)
 	must(err)
 	t.Cleanup(func() {
 		must(p.End(syscall.SIGTERM, time.Minute))

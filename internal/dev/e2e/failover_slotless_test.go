@@ -57,7 +57,7 @@ type patroniShop struct {
 type patroniMember struct {
 	installation
 	name, file string
-	patroni    *child.Process
+	patroni    *child.Child
 	network    *harness.Proxy // between walrelay and the server
 }
 

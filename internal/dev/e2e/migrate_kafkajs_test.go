@@ -47,7 +47,7 @@ func TestDebeziumIsTakenOverUnderAKafkaJSConsumer(t *testing.T) {
 	}
 }
 
-func (h *liveHandover) startKafkaJS() *child.Process {
+func (h *liveHandover) startKafkaJS() *child.Child {
 	h.must(os.CopyFS(h.dir, os.DirFS("testdata/kafkajs")))
 	if out, err := exec.Command("npm", "install", "--ignore-scripts", "--no-audit", "--prefix", h.dir).CombinedOutput(); err != nil {
 		h.Fatalf("install KafkaJS, which needs Node.js and npm: %v\n%s", err, out)
@@ -57,14 +57,14 @@ func (h *liveHandover) startKafkaJS() *child.Process {
 	defer out.Close() // the consumer has a descriptor of its own
 	cmd := exec.Command("node", h.path("consumer.js"), strings.Join(h.kafka.Brokers(), ","), h.name+".public.t")
 	cmd.Stdout, cmd.Stderr = out, os.Stderr
-	p, err := child.Start(cmd, child.Identity{}, syscall.SIGKILL)
+	p, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
 	h.must(err)
 	h.Cleanup(func() { h.must(p.End(syscall.SIGKILL, time.Minute)) })
 	return p
 }
 
 // waitConsumed waits until the consumer has every record that is committed now. It returns how many more it has.
-func (h *liveHandover) waitConsumed(consumer *child.Process) (extra int) {
+func (h *liveHandover) waitConsumed(consumer *child.Child) (extra int) {
 	want := h.kafka.Committed(h, h.name+".public.t")
 	harness.WaitFor(h, "KafkaJS to read the topic", 3*time.Minute, func() (bool, error) {
 		if consumer.WaitTimeout(100 * time.Millisecond) {

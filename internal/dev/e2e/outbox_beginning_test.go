@@ -44,7 +44,7 @@ func TestALaterOutboxSendsItsPendingRowsFirst(t *testing.T) {
 				c.exec(unrelated, "BEGIN; SELECT pg_current_xact_id()")
 			}
 			c.set(yamlMap{"outbox": []yamlMap{entry}})
-			c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.FirstProduced, 5))
+			c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, 5))
 			c.waitKilled()
 			if n := len(c.kafka.Committed(t, c.name+".events")); n == 0 || n >= 120 {
 				t.Fatalf("%d events before the kill, want a part of the pending rows", n)

@@ -70,9 +70,9 @@ func TestAFirstStartThatIsKilledKeepsTheOrderOfTheBacklog(t *testing.T) {
 			w.on(faultKeyCoordinator, holdFence)
 			spec := ""
 			if step > 0 {
-				spec = killpoint.Spec(step, 1)
+				spec = killpoint.KillSpec(step, 1)
 			}
-			p := b.startInstance([]string{killpoint.Env + "=" + spec})
+			p := b.startInstance([]string{killpoint.KillEnv + "=" + spec})
 			harness.WaitFor(t, "the fence to be held", longTimeout, func() (bool, error) { return w.heldNow() > 0, nil })
 			b.pg.Exec(fmt.Sprintf(insert, old+1, all))
 			if step == 0 {
@@ -230,7 +230,7 @@ func TestABacklogWithOnlyAUUIDGoesByTransactionIDsAndResumes(t *testing.T) {
 	for n := 1; n <= 20; n++ {
 		c.pg.Exec(fmt.Sprintf("INSERT INTO outbox (aggregate_id, payload) SELECT 'a' || a, '%d' FROM generate_series(1, 10) a", n))
 	}
-	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.FirstProduced, 4))
+	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, 4))
 	c.waitKilled()
 	if n := len(c.kafka.Committed(t, c.name+".events")); n == 0 || n == 200 {
 		t.Fatalf("%d events before the restart, want some", n)
@@ -245,7 +245,7 @@ func TestABacklogResumesInItsOriginalOrder(t *testing.T) {
 	t.Parallel()
 	c := newBacklogScenario(t, "aggregate_seq int", nil)
 	c.pg.Exec(fmt.Sprintf(backlogRows, ", aggregate_seq", ", s"))
-	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.FirstProduced, 3))
+	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, 3))
 	c.waitKilled()
 	if n := len(c.kafka.Committed(t, c.name+".events")); n == 0 || n == 200 {
 		t.Fatalf("%d events before the restart, want some", n)

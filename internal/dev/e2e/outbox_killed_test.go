@@ -37,7 +37,7 @@ func TestKilledBetweenDeliveryAndMark(t *testing.T) {
 				steps := []killpoint.Step{killpoint.BatchFilled, killpoint.RecordsAcked, killpoint.CheckpointAcked, killpoint.Committed, killpoint.Confirmed, killpoint.Marking, killpoint.Marked}
 				rand.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 				for i, step := range steps {
-					c.launch(killpoint.Env + "=" + killpoint.Spec(step, 1+i%3+i/3))
+					c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(step, 1+i%3+i/3))
 					c.waitKilled()
 				}
 				for range 3 {

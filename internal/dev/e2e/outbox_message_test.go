@@ -74,7 +74,7 @@ func TestAMessageOutsideOfTransactionsIsAnEventOnce(t *testing.T) {
 			c.waitDelivered()
 			c.stop()
 			c.expectNoWarnings()
-			c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.Committed, 1))
+			c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1))
 		}
 		c.exec(conn, "BEGIN;"+c.emit(false, "outbox", event(n))+"ROLLBACK")
 		if n == 2 {

@@ -137,7 +137,7 @@ func TestAKilledRepairDoublesNoEvent(t *testing.T) {
 		}
 		sent := 0
 		for batches := 3; sent == 0; batches += 2 { // a start delivers some checkpoints first
-			command := []string{killpoint.Env + "=" + killpoint.Spec(killpoint.Committed, batches), harness.Binary(s.t)}
+			command := []string{killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, batches), harness.Binary(s.t)}
 			if s.source == "polling" {
 				command = append(command, "verify", "--repair")
 			} else {

@@ -102,11 +102,11 @@ func (s *eventShop) get(path string) string {
 }
 
 // waitsAt returns once the status names an event, or none for "".
-func (s *eventShop) waitsAt(id string) (event waiting.Status) {
+func (s *eventShop) waitsAt(id string) (event waiting.WaitingEvent) {
 	s.t.Helper()
 	harness.WaitFor(s.t, fmt.Sprintf("the waiting event to be %q", id), longTimeout, func() (bool, error) {
 		var status struct {
-			Event waiting.Status `json:"waiting_event"`
+			Event waiting.WaitingEvent `json:"waiting_event"`
 		}
 		err := json.Unmarshal([]byte(s.get("/status")), &status)
 		event = status.Event

@@ -62,7 +62,7 @@ func TestRowsThatWhereLeavesOutAreNoEvents(t *testing.T) {
 	c.expectCommand(3, "public.outbox: 1 DIFFERENCES", "verify", "--table", "public.outbox") // only the dead letter
 
 	// The server resends rows that were left out. A wider where must not turn them into delivered rows.
-	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.Marking, 1))
+	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Marking, 1))
 	c.insertShared(30)
 	c.waitKilled()
 	where := entry["where"]

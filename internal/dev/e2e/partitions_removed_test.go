@@ -54,7 +54,7 @@ func TestATableIsRepairedExactlyIfItsPartitionsHaveLostRows(t *testing.T) {
 	cp := c.checkpoint()
 	for table := range cases {
 		repaired := slices.ContainsFunc(c.kafka.Committed(t, c.name+".public."+table), func(r *kgo.Record) bool {
-			return string(fold.Header(r, "repair")) == policy.Partition
+			return string(fold.Header(r, "repair")) == policy.CausePartition
 		})
 		if marks := cp.Members["public."+table].Marks; len(marks) > 0 || repaired != strings.HasPrefix(table, "lost") {
 			t.Errorf("%s is repaired: %t, and has the marks %v", table, repaired, marks)

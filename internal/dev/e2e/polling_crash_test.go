@@ -24,7 +24,7 @@ func TestPollingSendsNoEventThatACrashUndoes(t *testing.T) {
 	c.pg.Exec("CHECKPOINT")
 	pauseWALWriter(t, c.pg)
 	c.pollingFill(1, 2)
-	p := c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.Committed, 1))
+	p := c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1))
 	if code := p.Wait(longTimeout); code != -1 {
 		t.Fatalf("exit code %d: %s", code, p.Stderr())
 	}

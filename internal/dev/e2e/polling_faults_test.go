@@ -94,7 +94,7 @@ func TestPollingThroughKillsOfTwoInstances(t *testing.T) {
 	for n := 0; writing; n++ {
 		for i := range running {
 			if running[i] == nil {
-				running[i] = c.launch(killpoint.Env + "=" + killpoint.Spec(steps[(n+i)%len(steps)], 1+n%3))
+				running[i] = c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(steps[(n+i)%len(steps)], 1+n%3))
 			}
 		}
 		harness.WaitFor(t, "an instance to kill itself", longTimeout, func() (bool, error) {

@@ -82,7 +82,7 @@ func TestPollingLosesNothingAndRepeatsABatchPerKill(t *testing.T) {
 	c.pollingFill(20, 30)
 	kills := 0
 	for _, step := range []killpoint.Step{killpoint.BatchFilled, killpoint.FirstProduced, killpoint.Committed, killpoint.Confirmed} {
-		c.launch(killpoint.Env + "=" + killpoint.Spec(step, 2))
+		c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(step, 2))
 		c.waitKilled()
 		kills++
 	}

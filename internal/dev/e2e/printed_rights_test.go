@@ -75,10 +75,10 @@ func TestThePrintedPoliciesAndACLsAllowTheSame(t *testing.T) {
 	if len(acls) == 0 || !slices.Equal(policy, acls) {
 		t.Errorf("the policy allows\n%s\nand the ACLs\n%s", strings.Join(policy, "\n"), strings.Join(acls, "\n"))
 	}
-	all := []string{rights.Read, rights.Write, rights.Create, rights.Delete, rights.Describe, rights.DescribeConfigs}
-	for _, n := range []rights.Need{
+	all := []string{rights.OpRead, rights.OpWrite, rights.OpCreate, rights.OpDelete, rights.OpDescribe, rights.OpDescribeConfigs}
+	for _, n := range []rights.ACLNeed{
 		{Name: "t", Operations: all},
-		{Name: "id-1", Prefix: "id-", TransactionalID: true, Operations: []string{rights.Write, rights.Describe}},
+		{Name: "id-1", Prefix: "id-", TransactionalID: true, Operations: []string{rights.OpWrite, rights.OpDescribe}},
 	} {
 		policy := aclsOfPolicy(u, `{"Statement": [`+n.Statement()+`]}`)
 		if acls := aclsOfScript(u, rights.Principal{User: "u"}.Grant(n)); !slices.Equal(policy, acls) {

@@ -250,7 +250,7 @@ func (r *run) killAt(ctx context.Context, step killpoint.Step, n int) error {
 	if err := r.kill(); err != nil {
 		return err
 	}
-	doomed := r.env.Start(r.t, []string{killpoint.Env + "=" + killpoint.Spec(step, n)})
+	doomed := r.env.Start(r.t, []string{killpoint.KillEnv + "=" + killpoint.KillSpec(step, n)})
 	r.current = doomed
 	wait, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

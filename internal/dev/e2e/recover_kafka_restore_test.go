@@ -104,7 +104,7 @@ func TestAClusterWithoutTheTablesTopicsGetsTheDeletesOfTheWAL(t *testing.T) {
 				c.expectOutput("recover --accept-kafka --yes", 0, "only the deletes from", "must rebuild its copy")
 			} else {
 				c.deleteTopic(c.checkpointTopic())
-				kill := killpoint.Env + "=" + killpoint.Spec(killpoint.Committed, 1)
+				kill := killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1)
 				if code, _, _ := c.commandWith([]string{kill}, "recover", "--accept-kafka", "--yes"); code == 0 {
 					t.Fatal("the command was not killed")
 				}

@@ -101,7 +101,7 @@ func (c *lostKafka) accept(sent int64) (r recovery.Report) {
 // killAccept kills the command in its nth Kafka transaction. The first one has only a checkpoint.
 func (c *lostKafka) killAccept(n int) {
 	c.t.Helper()
-	kill := killpoint.Env + "=" + killpoint.Spec(killpoint.CheckpointAcked, n)
+	kill := killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.CheckpointAcked, n)
 	if code, _, _ := c.commandWith([]string{kill}, "recover", "--accept-kafka", "--yes"); code == 0 {
 		c.t.Fatal("the command was not killed")
 	}

@@ -189,7 +189,7 @@ func TestARecoveryIsRepeatedAfterAKillAtAnyStep(t *testing.T) {
 			b.PG.CleanupSlots()
 			for _, step := range []killpoint.Step{killpoint.SlotsDropped, killpoint.SlotCreated, killpoint.CheckpointAcked, killpoint.Committed} {
 				b.pay(1)
-				b.sh(137, "export "+killpoint.Env+"="+killpoint.Spec(step, 1)+";"+command)
+				b.sh(137, "export "+killpoint.KillEnv+"="+killpoint.KillSpec(step, 1)+";"+command)
 			}
 			b.sh(0, command, "needs no recovery")
 			b.pay(1)

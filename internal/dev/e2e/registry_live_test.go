@@ -74,7 +74,7 @@ func startApicurio(t *testing.T) (url string) {
 		fmt.Sprint("-Dquarkus.http.port=", free.Addr().(*net.TCPAddr).Port), "-Dquarkus.management.port=0",
 		"-jar", filepath.Join(dir, "quarkus-run.jar"))
 	cmd.Stderr = os.Stderr
-	process, err := child.Start(cmd, child.Identity{}, syscall.SIGKILL)
+	process, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
 	failOn(t, err)
 	t.Cleanup(func() { failOn(t, process.End(syscall.SIGKILL, time.Minute)) })
 	url = "http://" + free.Addr().String()

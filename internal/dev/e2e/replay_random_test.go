@@ -80,7 +80,7 @@ func TestRandomRangesAreReplayedAsTheyWereLive(t *testing.T) {
 			if len(want) <= n*replayBatch {
 				t.Fatalf("%d records are too few to be killed in", len(want))
 			}
-			code, _, stderr := s.replay(t, []string{killpoint.Env + "=" + killpoint.Spec(killpoint.FirstProduced, n)}, args)
+			code, _, stderr := s.replay(t, []string{killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, n)}, args)
 			if code != -1 {
 				t.Fatalf("the replay ended with exit code %d instead of killing itself: %s", code, stderr)
 			}

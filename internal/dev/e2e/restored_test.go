@@ -180,7 +180,7 @@ func (c *scenario) loseCheckpoint(rows int) time.Time {
 			}
 		}
 		c.waitSlotReleased()
-		c.commandWith([]string{killpoint.Env + "=" + killpoint.Spec(killpoint.Committed, 1)}, "run")
+		c.commandWith([]string{killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1)}, "run")
 	}
 	c.kafka.WaitCommitted(c.t, c.name+".public.t", min(rows, 100))
 	// Kafka cannot be made to lose records, but the copy hides the checkpoint after it.

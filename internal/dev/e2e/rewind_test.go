@@ -43,7 +43,7 @@ func TestRunFromLSNDeliversAgainOnceHoweverOftenItIsStarted(t *testing.T) {
 
 	// Killed during redelivery and restarted until it completes.
 	c.set(yamlMap{"batch": yamlMap{"max-records": 1}})
-	c.runFrom(back, killpoint.Env+"="+killpoint.Spec(killpoint.FirstProduced, 2))
+	c.runFrom(back, killpoint.KillEnv+"="+killpoint.KillSpec(killpoint.FirstProduced, 2))
 	c.waitStreaming()
 	c.waitKilled()
 	const done = logmsg.RewindAlreadyDone

@@ -43,10 +43,10 @@ func TestASignalIsActedOnOnceAcrossKills(t *testing.T) {
 	c.signalRead("public.t", "id = 1")
 	c.signalRead("public.t", "id = 2") // it waits for the first
 	for _, kill := range []string{
-		killpoint.Spec(killpoint.CheckpointAcked, 1), killpoint.Spec(killpoint.Committed, 1),
-		killpoint.Spec(killpoint.Committed, 1), killpoint.Spec(killpoint.CheckpointAcked, 2),
+		killpoint.KillSpec(killpoint.CheckpointAcked, 1), killpoint.KillSpec(killpoint.Committed, 1),
+		killpoint.KillSpec(killpoint.Committed, 1), killpoint.KillSpec(killpoint.CheckpointAcked, 2),
 	} {
-		c.launch(killpoint.Env + "=" + kill)
+		c.launch(killpoint.KillEnv + "=" + kill)
 		c.waitKilled()
 		c.waitSlotReleased()
 	}

@@ -71,7 +71,7 @@ func (b *snapshotFixture) killedAt(step killpoint.Step, n int) {
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		b.t.Fatal(err)
 	}
-	env := killpoint.Env + "=" + killpoint.Spec(step, n)
+	env := killpoint.KillEnv + "=" + killpoint.KillSpec(step, n)
 	p := harness.StartProgram(b.t, "env", nil, env, harness.Binary(b.t), "run", "-c", file)
 	if code := p.Wait(snapshotTimeout); code != -1 {
 		b.t.Fatalf("exit code %d at step %s, want the connector to kill itself", code, step)

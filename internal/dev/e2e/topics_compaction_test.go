@@ -53,7 +53,7 @@ func TestCompactedTopicsKeepWholeRows(t *testing.T) {
 	r.SQL(`BEGIN; SAVEPOINT s; UPDATE orders SET n = 1 WHERE id = 2; RELEASE s; UPDATE orders SET id = 5 WHERE id = 4;
 		UPDATE orders SET n = 1 WHERE id = 3; COMMIT;
 		ALTER TABLE orders SET (fillfactor = 90); UPDATE orders SET n = 2 WHERE id = 3`)
-	r.sh(0, "! "+killpoint.Env+"="+killpoint.Spec(killpoint.Committed, 2)+" "+catchUp)
+	r.sh(0, "! "+killpoint.KillEnv+"="+killpoint.KillSpec(killpoint.Committed, 2)+" "+catchUp)
 	r.sh(0, catchUp)
 	compacted := func() map[string]string {
 		last := map[string]string{}

@@ -42,7 +42,7 @@ func (c *scenario) wantLiveKeys(prefix, topic, want string) {
 			c.t.Errorf("a truncate: %s", r.Value)
 		}
 		if delete(live, string(r.Key)); r.Value != nil {
-			live[string(r.Key)] = strings.TrimPrefix(string(fold.Header(r, sharing.Header)), prefix+"_")
+			live[string(r.Key)] = strings.TrimPrefix(string(fold.Header(r, sharing.SharingHeader)), prefix+"_")
 		}
 	}
 	counts := map[string]int{}

@@ -19,7 +19,7 @@ func smallEventBatches() []string {
 // killAt runs a command until it reaches a step for the n-th time.
 func (b *releasedBank) killAt(binary string, step killpoint.Step, n int, command string) {
 	b.t.Helper()
-	b.shWith(binary, 137, "export "+killpoint.Env+"="+killpoint.Spec(step, n)+"; "+command)
+	b.shWith(binary, 137, "export "+killpoint.KillEnv+"="+killpoint.KillSpec(step, n)+"; "+command)
 }
 
 // sendPart kills a connector after it has sent a part of a gap that has at least 90 records.

@@ -114,7 +114,7 @@ func (u *upgrade) killOld(step killpoint.Step, n int, command string, args ...st
 	if err != nil {
 		u.t.Fatal(err)
 	}
-	args = append([]string{killpoint.Env + "=" + killpoint.Spec(step, n), u.old, command, "-c", config}, args...)
+	args = append([]string{killpoint.KillEnv + "=" + killpoint.KillSpec(step, n), u.old, command, "-c", config}, args...)
 	if code := harness.StartProgram(u.t, "env", nil, args...).Wait(longTimeout); code != -1 {
 		u.t.Fatalf("exit code %d, want a kill at %q", code, step)
 	}

@@ -26,7 +26,7 @@ type Proc struct {
 
 	t       testing.TB
 	name    string
-	process *child.Process
+	process *child.Child
 	log     *logBuffer
 	stdout  *lockedBuffer
 }
@@ -55,7 +55,7 @@ func StartProgram(t testing.TB, program string, config any, args ...string) *Pro
 	cmd.Dir = t.TempDir()
 	cmd.Stdout, cmd.Stderr = p.stdout, p.log
 	var err error
-	if p.process, err = child.Start(cmd, child.Identity{}, syscall.SIGKILL); err != nil {
+	if p.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.cleanup)

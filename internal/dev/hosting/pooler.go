@@ -29,7 +29,7 @@ type PoolerOptions struct {
 type Pooler struct {
 	addr, dir string
 	ports     child.Ports
-	process   *child.Process
+	process   *child.Child
 }
 
 // StartPooler returns once PgBouncer accepts connections. The caller must Close it.
@@ -88,7 +88,7 @@ func (p *Pooler) launch(ctx context.Context) error {
 	}
 	defer log.Close() // the process has a descriptor of its own
 	cmd.Stdout, cmd.Stderr = log, log
-	if p.process, err = child.Start(cmd, as, syscall.SIGKILL); err != nil {
+	if p.process, err = child.StartChild(cmd, as, syscall.SIGKILL); err != nil {
 		return err
 	}
 	for !strings.Contains(p.Log(), "process up") {
@@ -103,17 +103,17 @@ func (p *Pooler) launch(ctx context.Context) error {
 }
 
 // unprivileged returns the user for PgBouncer, which refuses to run as root.
-func unprivileged() (child.Identity, error) {
+func unprivileged() (child.ChildUser, error) {
 	if os.Getuid() != 0 {
-		return child.Identity{}, nil
+		return child.ChildUser{}, nil
 	}
 	nobody, err := user.Lookup("nobody")
 	if err != nil {
-		return child.Identity{}, err
+		return child.ChildUser{}, err
 	}
 	uid, uidErr := strconv.ParseUint(nobody.Uid, 10, 32)
 	gid, gidErr := strconv.ParseUint(nobody.Gid, 10, 32)
-	return child.Identity{UID: uint32(uid), GID: uint32(gid), Set: true}, errors.Join(uidErr, gidErr)
+	return child.ChildUser{UID: uint32(uid), GID: uint32(gid), Set: true}, errors.Join(uidErr, gidErr)
 }
 
 // Addr returns host:port for clients.

@@ -80,7 +80,7 @@ type node struct {
 	host                      string // for the other nodes
 	client, internal, control int    // ports
 	properties, data, logFile string
-	process                   *child.Process
+	process                   *child.Child
 }
 
 // Start formats and starts a cluster in a temporary directory and returns once every node serves requests. The caller
@@ -267,7 +267,7 @@ func (c *Cluster) launch(n *node) error {
 		cmd = c.network.command(n.id, cmd.Args...)
 	}
 	cmd.Stdout, cmd.Stderr = log, log
-	n.process, err = child.Start(cmd, child.Identity{}, syscall.SIGKILL)
+	n.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		return fmt.Errorf("start Kafka's node %d: %w", n.id, err)
 	}

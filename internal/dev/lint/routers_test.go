@@ -26,6 +26,6 @@ func TestOnlyPackageRoutingCreatesRouters(t *testing.T) {
 		}
 	}
 	if !slices.Equal(callers, []string{"internal/routing/routing.go"}) {
-		t.Errorf("router.NewRouter is called in %v; use routing.New or routing.NewStatic", callers)
+		t.Errorf("router.NewRouter is called in %v; use routing.NewRouter or routing.NewStaticRouter", callers)
 	}
 }

@@ -244,7 +244,7 @@ func (t *table) stateIn(cp checkpoint.Checkpoint) (marks []checkpoint.StaleMark,
 	for _, name := range names {
 		m := cp.Members[name]
 		progress, read := cp.Tables[m.OID]
-		captured := memberstate.Of(m) == memberstate.Proven // a member that is only Named is not scheduled yet
+		captured := memberstate.StateOf(m) == memberstate.MemberProven // a member that is only Named is not scheduled yet
 		reading := read && progress.State != checkpoint.TableDone
 		if !captured || reading || m.Repair != nil || policy.InDoubt(m) {
 			return nil, false

@@ -322,8 +322,8 @@ func (w *world) oldestWAL() checkpoint.LSN {
 // acceptKafka runs the command until it succeeds. The first attempt is mostly killed, and afterKill follows that.
 func (w *world) acceptKafka(d dice, afterKill func()) {
 	if d.chance(70) {
-		step := killpoint.Spec(pick(d, killpoint.CheckpointAcked, killpoint.Committed), d.between(1, 3))
-		if w.runAcceptKafka(killpoint.Env+"="+step) == -1 {
+		step := killpoint.KillSpec(pick(d, killpoint.CheckpointAcked, killpoint.Committed), d.between(1, 3))
+		if w.runAcceptKafka(killpoint.KillEnv+"="+step) == -1 {
 			w.killedAcceptance = true
 			afterKill()
 		}

@@ -89,7 +89,7 @@ func killAfterBacklog(w *world, d dice) bool {
 // startUntilStep starts an instance that kills itself when it reaches step for the nth time.
 func (w *world) startUntilStep(step killpoint.Step, n int) *instance {
 	w.mayExit = func(in *instance) bool { return in.ExitCode() == -1 }
-	return w.start([]string{killpoint.Env + "=" + killpoint.Spec(step, n)})
+	return w.start([]string{killpoint.KillEnv + "=" + killpoint.KillSpec(step, n)})
 }
 
 func terminate(w *world, _ dice) bool {

@@ -64,7 +64,7 @@ func readUnderLoad(w *world, d dice) bool {
 // from world.checkpoint.
 func lacksRead(cp checkpoint.Checkpoint, table string, asked time.Time) bool {
 	m := cp.Members[table]
-	if memberstate.Of(m) != memberstate.Proven {
+	if memberstate.StateOf(m) != memberstate.MemberProven {
 		return false
 	}
 	p, known := cp.Tables[m.OID]

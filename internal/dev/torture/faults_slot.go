@@ -278,7 +278,7 @@ func (w *world) recoverByCommand(d dice) {
 	if d.chance(70) {
 		step := pick(d, killpoint.SlotsDropped, killpoint.SlotCreated, killpoint.SlotCreated, killpoint.CheckpointAcked,
 			killpoint.Committed)
-		code := w.runRecover(restarts, killpoint.Env+"="+killpoint.Spec(step, 1))
+		code := w.runRecover(restarts, killpoint.KillEnv+"="+killpoint.KillSpec(step, 1))
 		w.killedRecovery = w.killedRecovery || code == -1
 		w.keepWriting()
 	}

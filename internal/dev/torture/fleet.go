@@ -62,7 +62,7 @@ func (s status) takesForCopy(t *table) bool {
 
 // instance is a process of "walrelay run".
 type instance struct {
-	*child.Process
+	*child.Child
 	log    output
 	admin  string
 	paused bool
@@ -125,7 +125,7 @@ func (w *world) binary() string {
 	return w.rig.binary
 }
 
-func (w *world) walrelay(log *output, env []string, args ...string) *child.Process {
+func (w *world) walrelay(log *output, env []string, args ...string) *child.Child {
 	if !slices.Contains(args, "-c") {
 		args = append(args, "-c", w.configFile())
 	}
@@ -137,7 +137,7 @@ func (w *world) walrelay(log *output, env []string, args ...string) *child.Proce
 	}
 	cmd.Stdout = io.MultiWriter(log, &w.output, &w.diary)
 	cmd.Stderr = cmd.Stdout
-	p, err := child.Start(cmd, child.Identity{}, syscall.SIGKILL)
+	p, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		panic(fmt.Sprintf("the program was there when the run began: %v", err))
 	}
@@ -147,7 +147,7 @@ func (w *world) walrelay(log *output, env []string, args ...string) *child.Proce
 // start adds an instance to the fleet.
 func (w *world) start(env []string, flags ...string) *instance {
 	in := &instance{}
-	in.Process = w.walrelay(&in.log, env, append([]string{"run"}, flags...)...)
+	in.Child = w.walrelay(&in.log, env, append([]string{"run"}, flags...)...)
 	w.note("started instance %d %s %s", in.PID(), env, flags)
 	w.fleet = append(w.fleet, in)
 	return in

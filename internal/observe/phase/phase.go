@@ -16,46 +16,46 @@ import (
 // Phase is what a connector is doing.
 type Phase string
 
-// The phases, in start order. CreatingSlot to Streaming only occur when streaming the WAL.
+// The phases, in start order. PhaseCreatingSlot to PhaseStreaming only occur when streaming the WAL.
 const (
-	Starting     Phase = "starting"
-	Connecting   Phase = "connecting"
-	CreatingSlot Phase = "creating-slot"
-	Standby      Phase = "standby"
-	Fencing      Phase = "fencing"
-	Loading      Phase = "loading"
-	Streaming    Phase = "streaming"
-	Polling      Phase = "polling"
-	Retrying     Phase = "retrying"
-	Stopping     Phase = "stopping"
-	Stopped      Phase = "stopped"
+	PhaseStarting     Phase = "starting"
+	PhaseConnecting   Phase = "connecting"
+	PhaseCreatingSlot Phase = "creating-slot"
+	PhaseStandby      Phase = "standby"
+	PhaseFencing      Phase = "fencing"
+	PhaseLoading      Phase = "loading"
+	PhaseStreaming    Phase = "streaming"
+	PhasePolling      Phase = "polling"
+	PhaseRetrying     Phase = "retrying"
+	PhaseStopping     Phase = "stopping"
+	PhaseStopped      Phase = "stopped"
 )
 
-// WAL returns the phases of a streaming connector.
-func WAL() []Phase {
-	return []Phase{Starting, Connecting, CreatingSlot, Standby, Fencing, Loading, Streaming, Retrying, Stopping,
-		Stopped}
+// WALPhases returns the phases of a streaming connector.
+func WALPhases() []Phase {
+	return []Phase{PhaseStarting, PhaseConnecting, PhaseCreatingSlot, PhaseStandby, PhaseFencing, PhaseLoading, PhaseStreaming, PhaseRetrying, PhaseStopping,
+		PhaseStopped}
 }
 
-// Polled returns the phases of a polling connector.
-func Polled() []Phase {
-	return []Phase{Starting, Connecting, Polling, Retrying, Stopping, Stopped}
+// PollingPhases returns the phases of a polling connector.
+func PollingPhases() []Phase {
+	return []Phase{PhaseStarting, PhaseConnecting, PhasePolling, PhaseRetrying, PhaseStopping, PhaseStopped}
 }
 
-// Gauge is the metric walrelay_state.
-type Gauge struct {
+// PhaseGauge is the metric walrelay_state.
+type PhaseGauge struct {
 	vec    *prometheus.GaugeVec
 	phases []Phase
 }
 
-// NewGauge returns the metric, with a series for each of the phases.
-func NewGauge(reg prometheus.Registerer, phases []Phase) *Gauge {
+// NewPhaseGauge returns the metric, with a series for each of the phases.
+func NewPhaseGauge(reg prometheus.Registerer, phases []Phase) *PhaseGauge {
 	o := prometheus.GaugeOpts{Name: "walrelay_state", Help: "1 for the phase that the connector is in."}
-	return &Gauge{vec: promauto.With(reg).NewGaugeVec(o, []string{"phase"}), phases: phases}
+	return &PhaseGauge{vec: promauto.With(reg).NewGaugeVec(o, []string{"phase"}), phases: phases}
 }
 
 // Set sets the series of p to 1 and the others to 0.
-func (g *Gauge) Set(p Phase) {
+func (g *PhaseGauge) Set(p Phase) {
 	for _, q := range g.phases {
 		v := 0.0
 		if q == p {

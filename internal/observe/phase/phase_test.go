@@ -12,15 +12,15 @@ import (
 )
 
 func TestGaugeIsOneForThePhaseAndNoOther(t *testing.T) {
-	g := NewGauge(prometheus.NewRegistry(), Polled())
-	g.Set(Polling)
-	g.Set(Stopping)
-	if n := testutil.CollectAndCount(g.vec); n != len(Polled()) {
-		t.Errorf("%d series, want one for each of %d phases", n, len(Polled()))
+	g := NewPhaseGauge(prometheus.NewRegistry(), PollingPhases())
+	g.Set(PhasePolling)
+	g.Set(PhaseStopping)
+	if n := testutil.CollectAndCount(g.vec); n != len(PollingPhases()) {
+		t.Errorf("%d series, want one for each of %d phases", n, len(PollingPhases()))
 	}
-	for _, p := range Polled() {
+	for _, p := range PollingPhases() {
 		want := 0.0
-		if p == Stopping {
+		if p == PhaseStopping {
 			want = 1
 		}
 		if got := testutil.ToFloat64(g.vec.WithLabelValues(string(p))); got != want {
@@ -50,14 +50,14 @@ func TestABatchThatTakesLongIsAProblem(t *testing.T) {
 		if len(problem) != 1 || problem[0] != "Kafka has not accepted a batch for 7s: still waiting; nothing is lost and nothing is marked meanwhile" {
 			t.Errorf("problem %q", problem)
 		}
-		if err := Ready(Polling, problem); err == nil || err.Error() != problem[0] {
+		if err := Ready(PhasePolling, problem); err == nil || err.Error() != problem[0] {
 			t.Errorf("ready: %v", err)
 		}
 		s.Delivering(time.Time{})
-		if err := Ready(Polling, texts()); err != nil {
+		if err := Ready(PhasePolling, texts()); err != nil {
 			t.Errorf("not ready: %v", err)
 		}
-		if err := Ready(Retrying, nil); err == nil || err.Error() != "phase retrying" {
+		if err := Ready(PhaseRetrying, nil); err == nil || err.Error() != "phase retrying" {
 			t.Errorf("ready: %v", err)
 		}
 	})

@@ -13,12 +13,12 @@ const (
 	RoleStandby = "standby" // another instance delivers, and this one is ready to take over
 )
 
-// Role returns the role of an instance in phase p; empty while it has none.
-func Role(p Phase) string {
+// RoleOf returns the role of an instance in phase p; empty while it has none.
+func RoleOf(p Phase) string {
 	switch p {
-	case Streaming, Polling:
+	case PhaseStreaming, PhasePolling:
 		return RoleLeader
-	case Standby:
+	case PhaseStandby:
 		return RoleStandby
 	}
 	return ""
@@ -26,7 +26,7 @@ func Role(p Phase) string {
 
 // Ready returns nil if an instance has a role and no problems. Otherwise it returns the reason.
 func Ready(p Phase, problems []string) error {
-	if Role(p) == "" {
+	if RoleOf(p) == "" {
 		return errors.New("phase " + string(p))
 	}
 	if len(problems) > 0 {
@@ -39,15 +39,15 @@ func Ready(p Phase, problems []string) error {
 // change a password on both sides.
 const RefusedAfter = 2 * time.Minute
 
-// Credentials tracks how long the database or Kafka has refused the credentials. It is safe for concurrent use.
-type Credentials struct {
+// CredentialsHealth tracks how long the database or Kafka has refused the credentials. It is safe for concurrent use.
+type CredentialsHealth struct {
 	mu    sync.Mutex
 	since time.Time // zero while they are accepted
 }
 
 // Refused records the outcome of a connection attempt.
 // It reports whether this is the first refusal in a row, which callers log even during an outage.
-func (c *Credentials) Refused(refused bool) (first bool) {
+func (c *CredentialsHealth) Refused(refused bool) (first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -61,7 +61,7 @@ func (c *Credentials) Refused(refused bool) (first bool) {
 }
 
 // Healthy returns an error once the credentials have been refused for RefusedAfter.
-func (c *Credentials) Healthy() error {
+func (c *CredentialsHealth) Healthy() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.since.IsZero() || time.Since(c.since) < RefusedAfter {
@@ -71,16 +71,16 @@ func (c *Credentials) Healthy() error {
 		time.Since(c.since).Round(time.Second))
 }
 
-// Outage reports whether an instance in phase p is trying to get a role. It passes through several such phases with
+// IsOutage reports whether an instance in phase p is trying to get a role. It passes through several such phases with
 // each attempt, so the status times them as one.
-func Outage(p Phase) bool { return Role(p) == "" && p != Stopping && p != Stopped }
+func IsOutage(p Phase) bool { return RoleOf(p) == "" && p != PhaseStopping && p != PhaseStopped }
 
-// Since returns the time that the status shows after a change of phase. since is the time that it showed before.
-func Since(from, to Phase, since, now time.Time) time.Time {
+// PhaseSince returns the time that the status shows after a change of phase. since is the time that it showed before.
+func PhaseSince(from, to Phase, since, now time.Time) time.Time {
 	if from == to {
 		return since
 	}
-	if Outage(from) && Outage(to) && !since.IsZero() {
+	if IsOutage(from) && IsOutage(to) && !since.IsZero() {
 		return since
 	}
 	return now

@@ -8,7 +8,7 @@ import (
 
 func TestRefusedCredentialsAreUnhealthyAfterAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var c Credentials
+		var c CredentialsHealth
 		c.Refused(true)
 		time.Sleep(RefusedAfter - time.Second) // of the bubble's clock
 		c.Refused(true)

@@ -14,9 +14,9 @@ import (
 // gracePolls is for how many catalog polls a table's final values stay, so that they can be scraped.
 const gracePolls = 6
 
-// Tables is a Registerer that removes series from the counters with the label table or topic. Gauges are left to their
-// owners. It is safe for concurrent use. Add and Polled do nothing on nil.
-type Tables struct {
+// TableSeries is a Registerer that removes series from the counters with the label table or topic. Gauges are left to
+// their owners. It is safe for concurrent use. Add and Polled do nothing on nil.
+type TableSeries struct {
 	prometheus.Registerer
 
 	mu     sync.Mutex
@@ -31,13 +31,13 @@ type table struct {
 	polls int            // that have missed it, or since the stream has passed gone
 }
 
-// New returns Tables that register metrics with reg.
-func New(reg prometheus.Registerer) *Tables {
-	return &Tables{Registerer: reg, tables: map[string]*table{}, users: map[string]int{}}
+// NewTableSeries returns TableSeries that register metrics with reg.
+func NewTableSeries(reg prometheus.Registerer) *TableSeries {
+	return &TableSeries{Registerer: reg, tables: map[string]*table{}, users: map[string]int{}}
 }
 
 // MustRegister implements prometheus.Registerer.
-func (s *Tables) MustRegister(collectors ...prometheus.Collector) {
+func (s *TableSeries) MustRegister(collectors ...prometheus.Collector) {
 	s.Registerer.MustRegister(collectors...)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,7 +49,7 @@ func (s *Tables) MustRegister(collectors ...prometheus.Collector) {
 }
 
 // Add records that a table, given as schema.table, and its topic may get series.
-func (s *Tables) Add(name, topic string) {
+func (s *TableSeries) Add(name, topic string) {
 	if s == nil {
 		return
 	}
@@ -65,7 +65,7 @@ func (s *Tables) Add(name, topic string) {
 
 // Polled must follow each catalog poll. exists has the tables that it has found, and walEnd was read before it.
 // Everything up to delivered is counted.
-func (s *Tables) Polled(exists map[string]bool, walEnd, delivered checkpoint.LSN) {
+func (s *TableSeries) Polled(exists map[string]bool, walEnd, delivered checkpoint.LSN) {
 	if s == nil {
 		return
 	}
@@ -88,7 +88,7 @@ func (s *Tables) Polled(exists map[string]bool, walEnd, delivered checkpoint.LSN
 	}
 }
 
-func (s *Tables) remove(name, topic string) {
+func (s *TableSeries) remove(name, topic string) {
 	delete(s.tables, name)
 	s.deleteSeries("table", name)
 	if s.users[topic]--; s.users[topic] == 0 {
@@ -97,7 +97,7 @@ func (s *Tables) remove(name, topic string) {
 	}
 }
 
-func (s *Tables) deleteSeries(label, value string) {
+func (s *TableSeries) deleteSeries(label, value string) {
 	for _, vec := range s.vecs {
 		vec.DeletePartialMatch(prometheus.Labels{label: strings.ToValidUTF8(value, "_")})
 	}

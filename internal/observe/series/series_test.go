@@ -13,7 +13,7 @@ func TestSeriesEndOnceTheirTableIsGoneAndItsChangesAreCounted(t *testing.T) {
 	rows := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rows"}, []string{"table"})
 	records := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "records"}, []string{"topic"})
 	registry := prometheus.NewRegistry()
-	s := New(registry)
+	s := NewTableSeries(registry)
 	s.MustRegister(rows, records)
 	for table, topic := range map[string]string{"s.stays": "shared", "s.shares": "shared", "s.alone": "own"} {
 		s.Add(table, topic)

@@ -72,7 +72,7 @@ func shop(t *testing.T, protected bool, status any, retainedGiB, kafkaUp float64
 	gauge("slot_retained_wal_bytes", retainedGiB*(1<<30))
 	gauge("slot_wal_limit_bytes", 20<<30)
 	gauge("last_record_timestamp_seconds", float64(time.Now().Unix()))
-	seconds, bytes, records, p := gauge("lag_seconds", 0), gauge("lag_bytes", 0), kafka.NewMetrics(nil).Records, New(o)
+	seconds, bytes, records, p := gauge("lag_seconds", 0), gauge("lag_bytes", 0), kafka.NewMetrics(nil).Records, NewPage(o)
 	registry.MustRegister(records)
 	for i := range historySamples {
 		x := float64(i)
@@ -174,7 +174,7 @@ func TestInBrowser(t *testing.T) {
 	defer tab.Close()
 	u := user{t, tab}
 	s := relay.Status{
-		Name: "shop", Slot: "walrelay_shop", Phase: phase.Streaming, Since: time.Now().Add(-72 * time.Hour),
+		Name: "shop", Slot: "walrelay_shop", Phase: phase.PhaseStreaming, Since: time.Now().Add(-72 * time.Hour),
 		Confirmed: "2A/1A2B3C8", Replay: &anchor.Status{
 			Slot: "walrelay_shop_anchor", Retained: 2 << 30, OldestLSN: "29/81A2B3C8", OldestTime: new(time.Now().Add(-5 * time.Hour)),
 		},
@@ -232,7 +232,7 @@ func TestInBrowser(t *testing.T) {
 
 	u.use("#pause")
 	u.sees("not being updated")
-	s.Phase, s.CatchUp = phase.Retrying, relay.Seconds(math.Inf(1))
+	s.Phase, s.CatchUp = phase.PhaseRetrying, relay.Seconds(math.Inf(1))
 	s.SetAside = []survey.SetAside{{Table: hostile, Reason: "it has no key", Remedy: "ALTER TABLE t REPLICA IDENTITY FULL"}}
 	for i := range 31 {
 		s.SetAside = append(s.SetAside, survey.SetAside{
@@ -243,8 +243,8 @@ func TestInBrowser(t *testing.T) {
 		s.Audit[i+1].Problem, s.Audit[i+1].Summary = "denied", "not compared: row-level security hides rows"
 	}
 	s.Audit[0].Differences, s.Audit[0].Summary = map[string]int64{"missing": 2}, "differs: missing 2; run walrelay verify -c FILE --repair"
-	event := waiting.NewBoard(nil, zerolog.Nop())
-	event.Set(&waiting.Error{FailedEvent: extras.FailedEvent{
+	event := waiting.NewWaitBoard(nil, zerolog.Nop())
+	event.Set(&waiting.WaitError{FailedEvent: extras.FailedEvent{
 		Outbox: "public.outbox", ID: "walrelay reset --yes", Reason: "route", Why: "topic payments does not exist",
 		Command: "kafka-topics.sh --bootstrap-server HOST:PORT --create --topic payments",
 	}}, replication.WAL{}, time.Now())
@@ -285,14 +285,14 @@ func TestInBrowser(t *testing.T) {
 	u.wait("document.activeElement.hash === '#kafka-is-unreachable'") // an update keeps the focus
 	page.Store(nil)
 	u.sees("No contact", "The values below are from")
-	page.Store(shop(t, true, relay.Status{Phase: phase.Standby, Since: s.Since}, 19, 1))
+	page.Store(shop(t, true, relay.Status{Phase: phase.PhaseStandby, Since: s.Since}, 19, 1))
 	u.sees("Standing by\n", "The leader reports it")
 	u.use("#logout")
 	u.sees("Sign in", "Theme: dark")
 	u.wait("!document.body.textContent.includes('orders') && !sessionStorage.length")
 
 	page.Store(shop(t, false, polling.Status{
-		Name: "shop", Mode: "polling", Phase: phase.Polling, Since: s.Since,
+		Name: "shop", Mode: "polling", Phase: phase.PhasePolling, Since: s.Since,
 		Tables: []polling.TableStatus{{Table: "public.outbox", Pending: 1234}},
 	}, 0, 1))
 	u.must(tab.Call("Page.reload", browser.Args{}, nil))
@@ -301,7 +301,7 @@ func TestInBrowser(t *testing.T) {
 	u.wait("!document.body.innerText.includes('As last counted')")
 
 	page.Store(shop(t, false, polling.Status{
-		Name: "shop", Mode: "polling", Phase: phase.Polling, Since: s.Since,
+		Name: "shop", Mode: "polling", Phase: phase.PhasePolling, Since: s.Since,
 		Tables: []polling.TableStatus{{Table: "public.outbox", Pending: 1234}},
 		Report: problem.NewReport([]problem.Problem{{Code: problem.KafkaUnreachable, Text: "Kafka has not accepted a batch"}}),
 	}, 0, 0))
@@ -310,10 +310,10 @@ func TestInBrowser(t *testing.T) {
 
 	o, _ := testOptions(false) // without gauges, no server is connected
 	o.Status = func() any {
-		return polling.Status{Name: "shop", Mode: "polling", Phase: phase.Retrying, Since: s.Since,
+		return polling.Status{Name: "shop", Mode: "polling", Phase: phase.PhaseRetrying, Since: s.Since,
 			Tables: []polling.TableStatus{{Table: "public.outbox"}}}
 	}
-	page.Store(New(o))
+	page.Store(NewPage(o))
 	u.sees("As last counted")
 	if len(tab.Faults) > 0 {
 		t.Error(tab.Faults)

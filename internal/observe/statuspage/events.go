@@ -87,7 +87,7 @@ func (e *Events) lists(protected bool) (errors, dead []event) {
 			v.Detail = "The cause is in the log. Set admin.token to see it here."
 		}
 		if !protected {
-			v.Text, v.Detail = rowvalue.Hide(v.Text), rowvalue.Hide(v.Detail)
+			v.Text, v.Detail = rowvalue.HideValues(v.Text), rowvalue.HideValues(v.Detail)
 		}
 		errors = append(errors, v)
 	}

@@ -51,7 +51,7 @@ func read(metrics prometheus.Gatherer, now time.Time) (reading, error) {
 				r.gauges[name] = v
 			}
 			if name == "state" && m.Gauge.GetValue() == 1 {
-				r.hasRole = phase.Role(phase.Phase(m.Label[0].GetValue())) != ""
+				r.hasRole = phase.RoleOf(phase.Phase(m.Label[0].GetValue())) != ""
 			}
 			if name != "records_total" {
 				continue

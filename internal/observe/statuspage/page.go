@@ -28,8 +28,8 @@ const (
 	tailTimeout = 15 * time.Second // below the admin server's write timeout
 )
 
-// Options configures a Page. Its functions are called concurrently.
-type Options struct {
+// PageOptions configures a Page. Its functions are called concurrently.
+type PageOptions struct {
 	Version string
 	// ConfigFile is filled into the commands that the page shows.
 	ConfigFile string
@@ -46,7 +46,7 @@ type Options struct {
 
 // Page keeps the history and serves the page.
 type Page struct {
-	o       Options
+	o       PageOptions
 	tailing chan struct{} // one read at a time, because it shares the connector's memory
 	// lastRole dates an outage, in Unix milliseconds. The phase cannot, because it changes with every retry.
 	lastRole atomic.Int64
@@ -56,8 +56,8 @@ type Page struct {
 	recent  []reading // the last rateSamples
 }
 
-// New returns a Page. Run fills its history.
-func New(o Options) *Page {
+// NewPage returns a Page. Run fills its history.
+func NewPage(o PageOptions) *Page {
 	if file, err := filepath.Abs(o.ConfigFile); err == nil { // the operator's shell is in another directory
 		o.ConfigFile = file
 	}
@@ -118,7 +118,7 @@ func (p *Page) encodeState(now time.Time) ([]byte, error) {
 	if err := json.Unmarshal(s.Status, &common); err != nil {
 		return nil, err
 	}
-	s.Role, s.LastRole, s.ConfigFile = phase.Role(common.Phase), p.lastRole.Load(), quoting.Shell(p.o.ConfigFile)
+	s.Role, s.LastRole, s.ConfigFile = phase.RoleOf(common.Phase), p.lastRole.Load(), quoting.Shell(p.o.ConfigFile)
 	s.History, s.Topics = p.trends(r)
 	s.Errors, s.Dead = p.o.Events.lists(p.o.Protected)
 	return json.Marshal(s)

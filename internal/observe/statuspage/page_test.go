@@ -23,9 +23,9 @@ import (
 	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
-func testOptions(protected bool) (Options, *prometheus.Registry) {
+func testOptions(protected bool) (PageOptions, *prometheus.Registry) {
 	registry := prometheus.NewRegistry()
-	return Options{
+	return PageOptions{
 		Version: "walrelay v1.0.0", ConfigFile: "/etc/walrelay/the shop's $&.yaml",
 		Status: func() any { return struct{}{} }, Metrics: registry, Events: &Events{},
 		Redact: strings.NewReplacer("s3cr3t", "***").Replace, Protected: protected,
@@ -71,7 +71,7 @@ func TestRowsNeedTheTokenAndSecretsAreNeverShown(t *testing.T) {
 		problem.Line(log, problem.Credentials, nil).Err(errors.New("refused s3cr3t (SQLSTATE 28P01)")).Msg(logmsg.SessionRestart)
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, c.path, nil)
 		r.Header.Set("Authorization", "Bearer "+c.token)
-		handler(New(o)).ServeHTTP(w, r)
+		handler(NewPage(o)).ServeHTTP(w, r)
 		body := w.Body.String()
 		if w.Code != c.code || !strings.Contains(body, c.want) || strings.Contains(body, "s3cr3t") ||
 			strings.Contains(body, "ada@") != (c.want == "ada@") ||
@@ -84,7 +84,7 @@ func TestRowsNeedTheTokenAndSecretsAreNeverShown(t *testing.T) {
 func TestHistoryCoversTheLastHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, registry := testOptions(false)
-		records, p := kafka.NewMetrics(registry).Records, New(o)
+		records, p := kafka.NewMetrics(registry).Records, NewPage(o)
 		go p.Run(t.Context())
 		for range historySamples + 10 {
 			synctest.Wait()
@@ -133,8 +133,8 @@ func TestLinksLeadToSectionsOfTheRunbook(t *testing.T) {
 
 func TestAnOutageIsDatedFromTheLastRole(t *testing.T) {
 	o, registry := testOptions(false)
-	gauge, p := phase.NewGauge(registry, phase.WAL()), New(o)
-	for i, now := range []phase.Phase{phase.Connecting, phase.Streaming, phase.Retrying, phase.Connecting} {
+	gauge, p := phase.NewPhaseGauge(registry, phase.WALPhases()), NewPage(o)
+	for i, now := range []phase.Phase{phase.PhaseConnecting, phase.PhaseStreaming, phase.PhaseRetrying, phase.PhaseConnecting} {
 		gauge.Set(now)
 		r, err := read(registry, time.UnixMilli(int64(i)))
 		if p.add(r); err != nil || p.lastRole.Load() != int64(min(i, 1)) {
@@ -147,7 +147,7 @@ func TestTheConfigurationIsNamedFromAnyDirectory(t *testing.T) {
 	t.Chdir("/")
 	o, _ := testOptions(false)
 	o.ConfigFile = "my shop.yaml"
-	if body, err := New(o).encodeState(time.Now()); !strings.Contains(string(body), `"'/my shop.yaml'"`) {
+	if body, err := NewPage(o).encodeState(time.Now()); !strings.Contains(string(body), `"'/my shop.yaml'"`) {
 		t.Error(string(body), err)
 	}
 }

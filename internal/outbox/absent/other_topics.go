@@ -30,7 +30,7 @@ type Pattern string
 
 // PatternOf returns the Pattern of the outbox schema.table.
 func PatternOf(o router.Options, entry *outbox.Options, schema, table string) Pattern {
-	return Pattern(entry.TopicGlob(o.Prefix, topicname.Segment(schema), topicname.Segment(table)))
+	return Pattern(entry.TopicGlob(o.Prefix, topicname.TopicSegment(schema), topicname.TopicSegment(table)))
 }
 
 // IsFixed reports whether all events have the same topic.

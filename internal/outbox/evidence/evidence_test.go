@@ -14,27 +14,27 @@ func TestATopicIsCompleteFromItsLatestCut(t *testing.T) {
 	day := map[string]string{"retention.ms": "86400000", "retention.bytes": "-1"}
 	for name, tt := range map[string]struct {
 		facts TopicFacts
-		want  Topic
+		want  Retention
 	}{
 		"uncut": {
 			TopicFacts{Start: fold.Offsets{0: 0, 1: 0}, Firsts: firsts, Config: day},
-			Topic{Uncut: true, First: ago(9), Complete: ago(9), Keeps: 24 * time.Hour},
+			Retention{Uncut: true, First: ago(9), Complete: ago(9), Keeps: 24 * time.Hour},
 		},
 		"one partition is cut": {
 			TopicFacts{Start: fold.Offsets{0: 0, 1: 7}, Firsts: firsts},
-			Topic{First: ago(9), Complete: ago(5)},
+			Retention{First: ago(9), Complete: ago(5)},
 		},
 		"one is emptied": {
 			TopicFacts{Start: fold.Offsets{0: 0, 2: 7}, Firsts: firsts},
-			Topic{First: ago(9), Complete: now},
+			Retention{First: ago(9), Complete: now},
 		},
 		"recreated": {
 			TopicFacts{Start: fold.Offsets{0: 0}, Firsts: firsts, Config: day, Recreated: true},
-			Topic{First: ago(9), Complete: ago(9)},
+			Retention{First: ago(9), Complete: ago(9)},
 		},
 		"compacted": {
 			TopicFacts{Config: map[string]string{"cleanup.policy": "compact,delete"}},
-			Topic{Compacted: true, First: now, Complete: now},
+			Retention{Compacted: true, First: now, Complete: now},
 		},
 	} {
 		if got := tt.facts.Describe(now); got != tt.want {
@@ -46,7 +46,7 @@ func TestATopicIsCompleteFromItsLatestCut(t *testing.T) {
 func TestNoRetentionProvesAnEventFromBeforeACompaction(t *testing.T) {
 	now := time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
 	ago := func(hours time.Duration) time.Time { return now.Add(-hours * time.Hour) }
-	for name, topic := range map[string]Topic{
+	for name, topic := range map[string]Retention{
 		"uncut":   {Uncut: true, First: now, Complete: now, Keeps: 168 * time.Hour},
 		"cut":     {Complete: ago(50), Keeps: 168 * time.Hour},
 		"emptied": {Complete: now, Keeps: 168 * time.Hour},

@@ -64,7 +64,7 @@ func (f *FilledTimes) Read(
 	}
 	var defaults []time.Time
 	var mayHaveBegunEmpty bool
-	err := pertable.Query(ctx, conn, fmt.Sprintf(timeColumnSQL, precedesGap), t.OID, t.Created).
+	err := pertable.QueryTable(ctx, conn, fmt.Sprintf(timeColumnSQL, precedesGap), t.OID, t.Created).
 		Scan(&defaults, &f.wasNotNull, &f.mayHaveLostDefault, &mayHaveBegunEmpty)
 	if err != nil {
 		return fmt.Errorf("look up the time column of %s: %w", t, err)

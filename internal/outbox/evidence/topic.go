@@ -13,8 +13,9 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
-// Topic is what an event topic still has. It describes the shortest partition, because a key may have had any of them.
-type Topic struct {
+// Retention is what an event topic still has. It describes the shortest partition, because a key may have had any of
+// them.
+type Retention struct {
 	Uncut     bool // it has lost no record, as far as it shows
 	Compacted bool
 	First     time.Time     // of its oldest record; the present if it has none
@@ -26,15 +27,15 @@ type Topic struct {
 type TopicFacts struct {
 	Start fold.Offsets
 	// Firsts has the time of each partition's first record, if it has one. Unless the topic is Recreated, only
-	// Topic.First depends on the partitions that start at 0.
+	// Retention.First depends on the partitions that start at 0.
 	Firsts    map[int32]time.Time
 	Config    map[string]string
 	Recreated bool // an earlier topic of its name has had events
 }
 
 // Describe returns what follows from the facts.
-func (f TopicFacts) Describe(now time.Time) Topic {
-	t := Topic{First: now, Compacted: kafka.Compacts(f.Config)}
+func (f TopicFacts) Describe(now time.Time) Retention {
+	t := Retention{First: now, Compacted: kafka.Compacts(f.Config)}
 	for _, first := range f.Firsts {
 		if first.Before(t.First) {
 			t.First = first
@@ -58,7 +59,7 @@ func (f TopicFacts) Describe(now time.Time) Topic {
 
 // Since returns t for a topic that may lack the events from before a time, because it was compacted or they went to
 // another topic. A zero time changes nothing.
-func (t Topic) Since(at, now time.Time) Topic {
+func (t Retention) Since(at, now time.Time) Retention {
 	if at.IsZero() {
 		return t
 	}
@@ -81,7 +82,7 @@ func keptFor(config map[string]string) time.Duration {
 
 // SafeFrom returns the time from which the topic would still have the event of a new row. The application's clock may
 // be ahead of the connector's.
-func (t Topic) SafeFrom(now time.Time) time.Time {
+func (t Retention) SafeFrom(now time.Time) time.Time {
 	if t.Uncut {
 		return t.First
 	}
@@ -89,7 +90,7 @@ func (t Topic) SafeFrom(now time.Time) time.Time {
 }
 
 // HasAllSince reports whether the topic keeps all that was written since a time.
-func (t Topic) HasAllSince(since, now time.Time) bool {
+func (t Retention) HasAllSince(since, now time.Time) bool {
 	if t.Compacted {
 		return false
 	}

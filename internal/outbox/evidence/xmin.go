@@ -48,7 +48,7 @@ func (x Xmins) Judge(ctx context.Context, conn *replication.Conn, t *outbox.Tabl
 		return NoEvidence, nil
 	}
 	var untouched, counted bool
-	err := pertable.Query(ctx, conn, `
+	err := pertable.QueryTable(ctx, conn, `
 SELECT pg_catalog.current_setting('track_counts')::bool AND pg_catalog.bool_and(
          c.relkind IN ('r', 'p') AND pg_catalog.pg_stat_get_tuples_updated(c.oid) = 0
          AND (c.relfilenode IN (0, c.oid) OR NOT `+outbox.SinceSQL("c.xmin", x.Horizon)+`)
@@ -67,13 +67,13 @@ SELECT pg_catalog.current_setting('track_counts')::bool AND pg_catalog.bool_and(
 	return Likely, nil
 }
 
-// Updated returns those of some tables for which the statistics count an update.
-func Updated(ctx context.Context, conn *replication.Conn, tables []uint32) (updated []uint32, _ error) {
-	defer pertable.Together(conn, tables)()
+// UpdatedTables returns those of some tables for which the statistics count an update.
+func UpdatedTables(ctx context.Context, conn *replication.Conn, tables []uint32) (updated []uint32, _ error) {
+	defer pertable.ReadTogether(conn, tables)()
 	query := `SELECT EXISTS (SELECT FROM ` + treeSQL("$1::oid") + ` AND pg_catalog.pg_stat_get_tuples_updated(c.oid) > 0)`
 	for _, table := range tables {
 		var isUpdated bool
-		if err := pertable.Query(ctx, conn, query, table).Scan(&isUpdated); err != nil {
+		if err := pertable.QueryTable(ctx, conn, query, table).Scan(&isUpdated); err != nil {
 			return nil, fmt.Errorf("read the statistics of the outboxes: %w", err)
 		}
 		if isUpdated {
@@ -89,6 +89,6 @@ func WasUpdated(ctx context.Context, conn *replication.Conn, t *outbox.Table, st
 	if t.Mark != "" {
 		return false, nil
 	}
-	counted, err := Updated(ctx, conn, []uint32{t.OID})
+	counted, err := UpdatedTables(ctx, conn, []uint32{t.OID})
 	return len(counted) > 0 || slices.Contains(state.Updated, t.OID), err
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
-// Board shows a Ledger in the status and the metrics. It outlives sessions, and is safe for concurrent use.
-type Board struct {
+// LedgerBoard shows a Ledger in the status and the metrics. It outlives sessions, and is safe for concurrent use.
+type LedgerBoard struct {
 	events *prometheus.Desc
 
 	mu      sync.Mutex
@@ -19,9 +19,9 @@ type Board struct {
 	unknown string // why the events cannot be counted
 }
 
-// NewBoard returns an empty Board. reg may be nil.
-func NewBoard(reg prometheus.Registerer) *Board {
-	b := &Board{events: prometheus.NewDesc("walrelay_undelivered_events",
+// NewLedgerBoard returns an empty Board. reg may be nil.
+func NewLedgerBoard(reg prometheus.Registerer) *LedgerBoard {
+	b := &LedgerBoard{events: prometheus.NewDesc("walrelay_undelivered_events",
 		"Events that became dead letters, and are neither sent nor dismissed.", []string{"outbox"}, nil)}
 	if reg != nil {
 		reg.MustRegister(b)
@@ -30,26 +30,26 @@ func NewBoard(reg prometheus.Registerer) *Board {
 }
 
 // Set shows a copy of l.
-func (b *Board) Set(l Ledger) { b.set(l, "") }
+func (b *LedgerBoard) Set(l Ledger) { b.set(l, "") }
 
-func (b *Board) set(l Ledger, unknown string) {
+func (b *LedgerBoard) set(l Ledger, unknown string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.ledger, b.unknown = maps.Clone(l), unknown
 }
 
 // Problems returns the warnings for the status.
-func (b *Board) Problems() []problem.Problem {
+func (b *LedgerBoard) Problems() []problem.Problem {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return append(b.ledger.Problems(), problem.Warnings(problem.Undelivered, b.unknown)...)
 }
 
 // Describe implements prometheus.Collector.
-func (b *Board) Describe(to chan<- *prometheus.Desc) { to <- b.events }
+func (b *LedgerBoard) Describe(to chan<- *prometheus.Desc) { to <- b.events }
 
 // Collect implements prometheus.Collector.
-func (b *Board) Collect(to chan<- prometheus.Metric) {
+func (b *LedgerBoard) Collect(to chan<- prometheus.Metric) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for name, e := range b.ledger {

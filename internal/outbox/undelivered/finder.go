@@ -222,6 +222,6 @@ func EventID(r *kgo.Record) string {
 
 // isForeign reports whether a record in a shared topic names another connector.
 func isForeign(r *kgo.Record, connector string) bool {
-	source := fold.Header(r, sharing.Header)
+	source := fold.Header(r, sharing.SharingHeader)
 	return source != nil && !bytes.HasPrefix(source, []byte(connector+"."))
 }

@@ -25,7 +25,7 @@ type SenderOptions struct {
 	Search  Search
 	// Go runs a search on another goroutine. onLoop has the loop call a function, unless ctx ends first.
 	Go     func(search func(ctx context.Context, onLoop func(func())))
-	Board  *Board
+	Board  *LedgerBoard
 	Logger zerolog.Logger
 }
 

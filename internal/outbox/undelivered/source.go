@@ -91,7 +91,7 @@ var ErrBeingRead error = &checkpoint.Refusal{
 	Remedy: "repeat the command when walrelay status shows no read of it",
 }
 
-// Together is pertable.Together for some outboxes. It also looks up their names at once.
+// Together is pertable.ReadTogether for some outboxes. It also looks up their names at once.
 func (f *Finder) Together(ctx context.Context, outboxes []string) (end func(), _ error) {
 	named, err := replication.Named(ctx, f.Conn, outboxes)
 	if err != nil {
@@ -100,7 +100,7 @@ func (f *Finder) Together(ctx context.Context, outboxes []string) (end func(), _
 	for _, outbox := range outboxes {
 		named[outbox] = cmp.Or(named[outbox], f.Checkpoint.Members[outbox].OID)
 	}
-	outer, endReads := f.oids, pertable.Together(f.Conn, slices.Collect(maps.Values(named)))
+	outer, endReads := f.oids, pertable.ReadTogether(f.Conn, slices.Collect(maps.Values(named)))
 	f.oids = named
 	return func() {
 		endReads()
@@ -125,7 +125,7 @@ func (f *Finder) describe(ctx context.Context, s *source, outbox string) error {
 	if s.rel = described[oid]; s.rel == nil || f.Router.OutboxEntry(s.rel) == nil {
 		return errNoEntry
 	}
-	err = pertable.Query(ctx, f.Conn, "SELECT relkind = 'p' FROM pg_catalog.pg_class WHERE oid = $1", oid).Scan(&s.partitioned)
+	err = pertable.QueryTable(ctx, f.Conn, "SELECT relkind = 'p' FROM pg_catalog.pg_class WHERE oid = $1", oid).Scan(&s.partitioned)
 	if err != nil {
 		return fmt.Errorf("look up outbox %s: %w", outbox, err)
 	}

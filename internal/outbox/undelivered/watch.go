@@ -22,7 +22,7 @@ type tally struct {
 }
 
 // Watch shows the open letters on a Board until ctx ends. It is for a connector without a checkpoint.
-func (l Letters) Watch(ctx context.Context, board *Board, log zerolog.Logger) {
+func (l Letters) Watch(ctx context.Context, board *LedgerBoard, log zerolog.Logger) {
 	var t tally
 	for {
 		switch next, err := l.recount(ctx, t); {

@@ -26,8 +26,8 @@ const (
 	farOff = 365 * 24 * time.Hour
 )
 
-// Status describes the waiting event, for /status.
-type Status struct {
+// WaitingEvent describes the waiting event, for /status.
+type WaitingEvent struct {
 	Outbox   string    `json:"outbox"`
 	ID       string    `json:"id,omitempty"`
 	Position string    `json:"position,omitempty"`
@@ -45,7 +45,7 @@ type Status struct {
 }
 
 // Problems returns what the status shows of s, which may be nil.
-func (s *Status) Problems() []problem.Problem {
+func (s *WaitingEvent) Problems() []problem.Problem {
 	if s == nil {
 		return nil
 	}
@@ -74,39 +74,39 @@ func (s *Status) Problems() []problem.Problem {
 }
 
 // HideValues removes the event's id, and the values that its cause quotes. s may be nil.
-func (s *Status) HideValues() {
+func (s *WaitingEvent) HideValues() {
 	if s != nil {
-		s.ID, s.Text, s.brief = "", rowvalue.Hide(s.Text), rowvalue.Hide(s.brief)
+		s.ID, s.Text, s.brief = "", rowvalue.HideValues(s.Text), rowvalue.HideValues(s.brief)
 	}
 }
 
 // Is reports whether s is about this event. The token tells that if the id is hidden.
-func (s *Status) Is(outbox, id string) bool {
+func (s *WaitingEvent) Is(outbox, id string) bool {
 	if s.ID != "" {
 		return s.Outbox == outbox && s.ID == id
 	}
-	return strings.HasPrefix(s.Token, digest(outbox, s.Position+" "+id))
+	return strings.HasPrefix(s.Token, digestOf(outbox, s.Position+" "+id))
 }
 
 // Wait returns s for the repeated lines of the log.
-func (s *Status) Wait() phase.Wait {
+func (s *WaitingEvent) Wait() phase.Wait {
 	return phase.Wait{Code: problem.EventWaits, Message: logMessage, Since: s.Since, Cause: s.Problems()[0].String()}
 }
 
-// Board holds the waiting event of a connector, for the status and the metrics. It is safe for concurrent use.
-type Board struct {
+// WaitBoard holds the waiting event of a connector, for the status and the metrics. It is safe for concurrent use.
+type WaitBoard struct {
 	log               zerolog.Logger
 	seconds, walLimit *prometheus.Desc
 
 	mu          sync.Mutex
-	event       *Error // nil if none waits
+	event       *WaitError // nil if none waits
 	since       time.Time
 	first, last replication.WAL // measured during this wait
 }
 
-// NewBoard returns a Board without an event. reg may be nil.
-func NewBoard(reg prometheus.Registerer, log zerolog.Logger) *Board {
-	b := &Board{
+// NewWaitBoard returns a WaitBoard without an event. reg may be nil.
+func NewWaitBoard(reg prometheus.Registerer, log zerolog.Logger) *WaitBoard {
+	b := &WaitBoard{
 		log: log,
 		seconds: prometheus.NewDesc("walrelay_event_waiting_seconds",
 			"How long an event that cannot be delivered has waited; 0 if none waits.", nil, nil),
@@ -121,7 +121,7 @@ func NewBoard(reg prometheus.Registerer, log zerolog.Logger) *Board {
 }
 
 // Set records that an attempt has failed at an event. wal is zero if it is unknown.
-func (b *Board) Set(e *Error, wal replication.WAL, now time.Time) {
+func (b *WaitBoard) Set(e *WaitError, wal replication.WAL, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// The status may hide its id, and the warning is rate-limited. The copies of one transaction share a token.
@@ -142,7 +142,7 @@ func (b *Board) Set(e *Error, wal replication.WAL, now time.Time) {
 }
 
 // Clear ends the wait, if there is one.
-func (b *Board) Clear() {
+func (b *WaitBoard) Clear() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.event != nil {
@@ -153,21 +153,21 @@ func (b *Board) Clear() {
 }
 
 // Event returns the waiting event, or nil.
-func (b *Board) Event() *Error {
+func (b *WaitBoard) Event() *WaitError {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.event
 }
 
 // Status returns nil if no event waits.
-func (b *Board) Status() *Status {
+func (b *WaitBoard) Status() *WaitingEvent {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := b.event
 	if e == nil {
 		return nil
 	}
-	s := &Status{
+	s := &WaitingEvent{
 		Outbox: e.Outbox, ID: e.ID, Position: e.Position, Topic: e.Topic, Reason: e.Reason,
 		Text: e.Error(), Token: e.Token(), Since: b.since,
 		brief: e.Brief(), cure: e.Command,
@@ -201,13 +201,13 @@ func outlook(first, last replication.WAL) (seconds *float64, text string) {
 }
 
 // Describe implements prometheus.Collector.
-func (b *Board) Describe(to chan<- *prometheus.Desc) {
+func (b *WaitBoard) Describe(to chan<- *prometheus.Desc) {
 	to <- b.seconds
 	to <- b.walLimit
 }
 
 // Collect implements prometheus.Collector.
-func (b *Board) Collect(to chan<- prometheus.Metric) {
+func (b *WaitBoard) Collect(to chan<- prometheus.Metric) {
 	s := b.Status()
 	if s == nil {
 		to <- prometheus.MustNewConstMetric(b.seconds, prometheus.GaugeValue, 0)

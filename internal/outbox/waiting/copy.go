@@ -61,7 +61,7 @@ func copyRemedy(reason, skip string) []string {
 }
 
 // Answer returns what the operator has said about a row from Copy, or its *Error.
-func (s *Skips) Answer(ctx context.Context, store Store, row extras.FailedEvent) (send bool, err error) {
+func (s *Skips) Answer(ctx context.Context, store SkipStore, row extras.FailedEvent) (send bool, err error) {
 	skip, err := s.find(ctx, store, row)
 	return skip.Send, err
 }

@@ -24,10 +24,10 @@ type Skip struct {
 
 var tokenForm = regexp.MustCompile(`^[0-9a-f]{12}-[0-9a-f]{12}$`)
 
-// IsToken reports whether text has the form of Error.Token.
-func IsToken(text string) bool { return tokenForm.MatchString(text) }
+// IsSkipToken reports whether text has the form of Error.Token.
+func IsSkipToken(text string) bool { return tokenForm.MatchString(text) }
 
-func (s Skip) covers(token string, e *Error) bool {
+func (s Skip) covers(token string, e *WaitError) bool {
 	if s.Send && !IsCopy(e.Reason) {
 		return false
 	}
@@ -37,15 +37,15 @@ func (s Skip) covers(token string, e *Error) bool {
 	return s.All && e.Commit <= s.Until && strings.HasSuffix(s.Token, "-"+e.Cause())
 }
 
-// Decide returns nil if one of skips covers the event, and otherwise its *Error.
-func Decide(event extras.FailedEvent, skips ...Skip) error {
+// SkipOrWait returns nil if one of skips covers the event, and otherwise its *Error.
+func SkipOrWait(event extras.FailedEvent, skips ...Skip) error {
 	_, err := find(event, skips)
 	return err
 }
 
 // find returns the first skip that covers the event. So a later answer never overrules one that was partly followed.
 func find(event extras.FailedEvent, skips []Skip) (Skip, error) {
-	e := &Error{event}
+	e := &WaitError{event}
 	token := e.Token()
 	if i := slices.IndexFunc(skips, func(s Skip) bool { return s.covers(token, e) }); i >= 0 {
 		return skips[i], nil
@@ -53,8 +53,8 @@ func find(event extras.FailedEvent, skips []Skip) (Skip, error) {
 	return Skip{}, e
 }
 
-// Store keeps skips where every instance finds them. *kafka.Store implements it.
-type Store interface {
+// SkipStore keeps skips where every instance finds them. *kafka.Store implements it.
+type SkipStore interface {
 	LoadSkips(ctx context.Context, from int64) (value []byte, next int64, err error)
 	WriteSkips(ctx context.Context, value []byte) error
 }
@@ -62,19 +62,19 @@ type Store interface {
 // maxSkips limits the stored list. Earlier skips stay in it, because one source transaction may need several.
 const maxSkips = 1000
 
-// Skips is what a process has read from a Store. The zero value is ready to use.
+// Skips is what a process has read from a SkipStore. The zero value is ready to use.
 type Skips struct {
 	list []Skip
 	next int64
 }
 
 // Decide is like the function, with the skips of store.
-func (s *Skips) Decide(ctx context.Context, store Store, event extras.FailedEvent) error {
+func (s *Skips) Decide(ctx context.Context, store SkipStore, event extras.FailedEvent) error {
 	_, err := s.find(ctx, store, event)
 	return err
 }
 
-func (s *Skips) find(ctx context.Context, store Store, event extras.FailedEvent) (Skip, error) {
+func (s *Skips) find(ctx context.Context, store SkipStore, event extras.FailedEvent) (Skip, error) {
 	if skip, err := find(event, s.list); err == nil {
 		return skip, nil
 	}
@@ -84,7 +84,7 @@ func (s *Skips) find(ctx context.Context, store Store, event extras.FailedEvent)
 	return find(event, s.list)
 }
 
-func (s *Skips) load(ctx context.Context, store Store) error {
+func (s *Skips) load(ctx context.Context, store SkipStore) error {
 	value, next, err := store.LoadSkips(ctx, s.next)
 	if err != nil {
 		return fmt.Errorf("read the skipped events: %w", err)
@@ -101,8 +101,8 @@ func (s *Skips) load(ctx context.Context, store Store) error {
 	return nil
 }
 
-// Add adds a skip to those of store.
-func Add(ctx context.Context, store Store, skip Skip) error {
+// AddSkip adds a skip to those of store.
+func AddSkip(ctx context.Context, store SkipStore, skip Skip) error {
 	var s Skips
 	if err := s.load(ctx, store); err != nil {
 		return err

@@ -19,7 +19,7 @@ func failed(id string) extras.FailedEvent {
 	return extras.FailedEvent{Outbox: "public.outbox", ID: id, Identity: id, Commit: 100, Reason: "route", Topic: "t"}
 }
 
-func tokenOf(id string) string { return (&Error{failed(id)}).Token() }
+func tokenOf(id string) string { return (&WaitError{failed(id)}).Token() }
 
 func TestASkipCoversOnlyWhatTheOperatorHasNamed(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -35,8 +35,8 @@ func TestASkipCoversOnlyWhatTheOperatorHasNamed(t *testing.T) {
 	} {
 		e := failed("1")
 		c.change(&e)
-		one := Decide(e, Skip{Token: tokenOf("1")}) == nil
-		all := Decide(e, Skip{Token: tokenOf("1"), All: true, Until: 200}) == nil
+		one := SkipOrWait(e, Skip{Token: tokenOf("1")}) == nil
+		all := SkipOrWait(e, Skip{Token: tokenOf("1"), All: true, Until: 200}) == nil
 		if one != c.one || all != c.all {
 			t.Errorf("%s: skipped alone %t, and with all %t", name, one, all)
 		}
@@ -61,12 +61,12 @@ func (s *memoryStore) WriteSkips(_ context.Context, value []byte) error {
 func TestANewProcessFindsAllRecentSkips(t *testing.T) {
 	store := &memoryStore{}
 	for _, id := range []string{"1", "2"} {
-		if err := Add(t.Context(), store, Skip{Token: tokenOf(id)}); err != nil {
+		if err := AddSkip(t.Context(), store, Skip{Token: tokenOf(id)}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var skips Skips
-	for id, want := range map[string]error{"1": nil, "2": nil, "3": ErrEvent} {
+	for id, want := range map[string]error{"1": nil, "2": nil, "3": ErrWaiting} {
 		if err := skips.Decide(t.Context(), store, failed(id)); !errors.Is(err, want) {
 			t.Errorf("event %s: got %v, want %v", id, err, want)
 		}
@@ -87,7 +87,7 @@ func TestTheStatusHasTheTimeUntilTheWALLimit(t *testing.T) {
 		{7000, 8000, time.Second, "raise that limit now", 0},
 		{-1, 1000, time.Minute, "only the disk", -1},
 	} {
-		b, e := NewBoard(nil, zerolog.Nop()), &Error{failed("1")}
+		b, e := NewWaitBoard(nil, zerolog.Nop()), &WaitError{failed("1")}
 		b.Set(e, replication.WAL{Limit: c.limit, Now: began}, began)
 		now := began.Add(c.took)
 		b.Set(e, replication.WAL{Limit: c.limit, End: checkpoint.LSN(c.written), Retained: c.written, Now: now}, now)
@@ -103,7 +103,7 @@ func TestTheStatusHasTheTimeUntilTheWALLimit(t *testing.T) {
 
 // verify gets its Status from the connector's /status.
 func TestADecodedStatusHasTheWholeRemedy(t *testing.T) {
-	var s Status
+	var s WaitingEvent
 	if err := json.Unmarshal([]byte(`{"text": "it is too large", "position": "1-0", "token": "abc"}`), &s); err != nil {
 		t.Fatal(err)
 	}
@@ -117,11 +117,11 @@ func TestTheFirstAnswerAboutCopiesStands(t *testing.T) {
 	row := func(commit checkpoint.LSN) extras.FailedEvent { return Copy("public.outbox", "1", CopyMarked, commit) }
 	store := &memoryStore{}
 	for _, skip := range []Skip{
-		{Token: (&Error{row(10)}).Token(), Send: true},
-		{Token: (&Error{row(20)}).Token(), All: true, Until: 30},
+		{Token: (&WaitError{row(10)}).Token(), Send: true},
+		{Token: (&WaitError{row(20)}).Token(), All: true, Until: 30},
 		{Token: tokenOf("1"), Send: true},
 	} {
-		if err := Add(t.Context(), store, skip); err != nil {
+		if err := AddSkip(t.Context(), store, skip); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -129,12 +129,12 @@ func TestTheFirstAnswerAboutCopiesStands(t *testing.T) {
 	for commit, want := range map[checkpoint.LSN]struct {
 		send bool
 		err  error
-	}{10: {send: true}, 20: {}, 30: {}, 31: {err: ErrEvent}} {
+	}{10: {send: true}, 20: {}, 30: {}, 31: {err: ErrWaiting}} {
 		if send, err := skips.Answer(t.Context(), store, row(commit)); send != want.send || !errors.Is(err, want.err) {
 			t.Errorf("commit %d: got %t and %v, want %+v", commit, send, err, want)
 		}
 	}
-	if err := skips.Decide(t.Context(), store, failed("1")); !errors.Is(err, ErrEvent) {
+	if err := skips.Decide(t.Context(), store, failed("1")); !errors.Is(err, ErrWaiting) {
 		t.Errorf("--send has made a dead letter: %v", err)
 	}
 }

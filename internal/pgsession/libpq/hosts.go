@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Rewrite adds what the driver must know while it parses dsn, because it sets up TLS then: a host if there is only
+// RewriteDSN adds what the driver must know while it parses dsn, because it sets up TLS then: a host if there is only
 // hostaddr, and the sslmode that requiressl stands for. An invalid dsn is returned as it is.
-func Rewrite(dsn string) string {
+func RewriteDSN(dsn string) string {
 	c, err := pgconn.ParseConfig(dsn)
 	if err != nil {
 		return dsn

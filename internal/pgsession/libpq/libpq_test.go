@@ -21,11 +21,11 @@ func parse(t *testing.T, dsn string, tcp *TCP) (*pgconn.Config, error) {
 	t.Helper()
 	t.Setenv("PGHOST", "")
 	t.Setenv("PGSSLMODE", "")
-	c, err := pgconn.ParseConfig(Rewrite(dsn))
+	c, err := pgconn.ParseConfig(RewriteDSN(dsn))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := Apply(c, tcp); err != nil {
+	if err := ApplyLibpqOptions(c, tcp); err != nil {
 		return nil, err
 	}
 	return c, UseAddresses(c)

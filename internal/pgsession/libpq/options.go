@@ -20,7 +20,7 @@ import (
 var ignored = []string{
 	"fallback_application_name", "gssdelegation", "gsslib", "sslcompression", "sslkeylogfile",
 	"load_balance_hosts", // all connections of a session must reach the same server
-	"requiressl",         // see Rewrite
+	"requiressl",         // see RewriteDSN
 }
 
 // otherLogins are the options of ways to log in that walrelay lacks.
@@ -34,9 +34,9 @@ type TCP struct {
 	UserTimeout time.Duration
 }
 
-// Apply removes the options from the settings of c, and applies them to c and tcp. It leaves hostaddr to UseAddresses.
-// c must be parsed from the result of Rewrite.
-func Apply(c *pgconn.Config, tcp *TCP) error {
+// ApplyLibpqOptions removes the options from the settings of c, and applies them to c and tcp. It leaves hostaddr to
+// UseAddresses. c must be parsed from the result of RewriteDSN.
+func ApplyLibpqOptions(c *pgconn.Config, tcp *TCP) error {
 	for _, name := range ignored {
 		take(c, name)
 	}

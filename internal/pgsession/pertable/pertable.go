@@ -1,11 +1,11 @@
 // Package pertable runs a catalog query about one table for many tables at once.
 //
-// Code that inspects an outbox asks about that table alone. A loop over many tables calls Together first. The first use
-// of a query then reads the rows of all those tables in one statement, and each later use gets its share. So the number
-// of statements depends on the queries and their other arguments, and not on the number of tables.
+// Code that inspects an outbox asks about that table alone. A loop over many tables calls ReadTogether first. The first
+// use of a query then reads the rows of all those tables in one statement, and each later use gets its share. So the
+// number of statements depends on the queries and their other arguments, and not on the number of tables.
 //
-// The rows are as old as that first use. So Together must not span a change that the caller awaits or makes, nor the
-// routing of streamed changes. Queries whose timing is part of a proof do not use this package.
+// The rows are as old as that first use. So ReadTogether must not span a change that the caller awaits or makes, nor
+// the routing of streamed changes. Queries whose timing is part of a proof do not use this package.
 package pertable
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-const dataKey = "pertable"
+const perTableKey = "pertable"
 
 // eachSQL runs a query once for each OID in $1. OFFSET keeps the planner from merging it into the outer query, so it
 // keeps its order, and its plan is that for one table.
@@ -36,7 +36,7 @@ SET LOCAL jit = off; SET LOCAL lock_timeout = '200ms'`
 
 var firstParameter = regexp.MustCompile(`\$1\b`)
 
-// scope is one call of Together.
+// scope is one call of ReadTogether.
 type scope struct {
 	outer  *scope
 	tables []uint32
@@ -44,23 +44,23 @@ type scope struct {
 }
 
 func scopeOf(conn *pgx.Conn) *scope {
-	s, _ := conn.PgConn().CustomData()[dataKey].(*scope)
+	s, _ := conn.PgConn().CustomData()[perTableKey].(*scope)
 	return s
 }
 
-// Together makes each Query on conn read the rows of these tables too, and keeps them until end is called. A nested
-// call adds its tables, and the outermost one decides how long rows are kept.
-func Together(conn *pgx.Conn, tables []uint32) (end func()) {
+// ReadTogether makes each QueryTable on conn read the rows of these tables too, and keeps them until end is called. A
+// nested call adds its tables, and the outermost one decides how long rows are kept.
+func ReadTogether(conn *pgx.Conn, tables []uint32) (end func()) {
 	s := &scope{outer: scopeOf(conn), tables: tables, shared: map[any]any{}}
 	if s.outer != nil {
 		s.shared = s.outer.shared
 	}
-	conn.PgConn().CustomData()[dataKey] = s
-	return func() { conn.PgConn().CustomData()[dataKey] = s.outer }
+	conn.PgConn().CustomData()[perTableKey] = s
+	return func() { conn.PgConn().CustomData()[perTableKey] = s.outer }
 }
 
-// Tables returns the sorted OIDs that are being read together on conn.
-func Tables(conn *pgx.Conn) (tables []uint32) {
+// TablesReadTogether returns the sorted OIDs that are being read together on conn.
+func TablesReadTogether(conn *pgx.Conn) (tables []uint32) {
 	for s := scopeOf(conn); s != nil; s = s.outer {
 		tables = append(tables, s.tables...)
 	}
@@ -68,9 +68,9 @@ func Tables(conn *pgx.Conn) (tables []uint32) {
 	return slices.Compact(tables)
 }
 
-// Shared returns the value that is kept under key for as long as the rows are. It begins as the zero value. Without
-// Together, each call returns a new one.
-func Shared[T any](conn *pgx.Conn, key any) *T {
+// KeptTogether returns the value that is kept under key for as long as the rows are. It begins as the zero value.
+// Without ReadTogether, each call returns a new one.
+func KeptTogether[T any](conn *pgx.Conn, key any) *T {
 	s := scopeOf(conn)
 	if s == nil {
 		return new(T)
@@ -86,42 +86,42 @@ type question struct{ sql, args string }
 
 // answers holds the rows of one question.
 type answers struct {
-	byTable map[uint32]Rows
+	byTable map[uint32]TableRows
 	failed  bool // a statement for several tables has failed
 }
 
-// Query returns the rows of a query whose $1 is the OID of a table. args begin with $2. The query must not end with
-// OFFSET, and should return no rows or NULL for a table that it does not fit.
+// QueryTable returns the rows of a query whose $1 is the OID of a table. args begin with $2. The query must not end
+// with OFFSET, and should return no rows or NULL for a table that it does not fit.
 //
 // If the statement for several tables fails, each is read alone, so an error concerns only the table that causes it.
-func Query(ctx context.Context, conn *pgx.Conn, sql string, table uint32, args ...any) Rows {
-	a := Shared[answers](conn, question{sql, fmt.Sprintf("%#v", args)})
+func QueryTable(ctx context.Context, conn *pgx.Conn, sql string, table uint32, args ...any) TableRows {
+	a := KeptTogether[answers](conn, question{sql, fmt.Sprintf("%#v", args)})
 	if rows, known := a.byTable[table]; known {
 		return rows
 	}
 	isKnown := func(other uint32) bool { return other == table || a.byTable[other].types != nil }
-	if others := slices.DeleteFunc(Tables(conn), isKnown); len(others) > 0 && !a.failed {
+	if others := slices.DeleteFunc(TablesReadTogether(conn), isKnown); len(others) > 0 && !a.failed {
 		err := a.readMany(ctx, conn, sql, append(others, table), args)
 		if err == nil {
 			return a.byTable[table]
 		}
 		if conn.IsClosed() {
-			return Rows{err: err}
+			return TableRows{err: err}
 		}
 		a.failed = true
 	}
 	if err := a.read(ctx, conn, sql, []uint32{table}, args); err != nil {
-		return Rows{err: err}
+		return TableRows{err: err}
 	}
 	return a.byTable[table]
 }
 
-// Once is Query for a query that is about no table, and has no parameters.
-func Once(ctx context.Context, conn *pgx.Conn, sql string) Rows {
-	a := Shared[answers](conn, question{sql: sql})
+// QueryOnce is QueryTable for a query that is about no table, and has no parameters.
+func QueryOnce(ctx context.Context, conn *pgx.Conn, sql string) TableRows {
+	a := KeptTogether[answers](conn, question{sql: sql})
 	if _, known := a.byTable[0]; !known {
 		if err := a.read(ctx, conn, sql, []uint32{0}, nil); err != nil {
-			return Rows{err: err}
+			return TableRows{err: err}
 		}
 	}
 	return a.byTable[0]
@@ -168,16 +168,16 @@ func (a *answers) read(ctx context.Context, conn *pgx.Conn, sql string, tables [
 		return err
 	}
 	if a.byTable == nil {
-		a.byTable = map[uint32]Rows{}
+		a.byTable = map[uint32]TableRows{}
 	}
 	for _, table := range tables {
-		a.byTable[table] = Rows{types: conn.TypeMap(), fields: fields[1:], values: found[table]}
+		a.byTable[table] = TableRows{types: conn.TypeMap(), fields: fields[1:], values: found[table]}
 	}
 	return nil
 }
 
-// Rows is the result of Query. It is decoded for each caller, so callers may modify what they get.
-type Rows struct {
+// TableRows is the result of QueryTable. It is decoded for each caller, so callers may modify what they get.
+type TableRows struct {
 	types  *pgtype.Map
 	fields []pgconn.FieldDescription
 	values [][][]byte
@@ -185,7 +185,7 @@ type Rows struct {
 }
 
 // Scan stores the first row in dest. It returns the query's error, or pgx.ErrNoRows if there is no row.
-func (r Rows) Scan(dest ...any) error {
+func (r TableRows) Scan(dest ...any) error {
 	if len(r.values) == 0 {
 		return cmp.Or(r.err, pgx.ErrNoRows)
 	}
@@ -193,7 +193,7 @@ func (r Rows) Scan(dest ...any) error {
 }
 
 // ForEach stores each row in dest, and calls f. It returns the query's error.
-func (r Rows) ForEach(dest []any, f func()) error {
+func (r TableRows) ForEach(dest []any, f func()) error {
 	for _, values := range r.values {
 		if err := pgx.ScanRow(r.types, r.fields, values, dest...); err != nil {
 			return err

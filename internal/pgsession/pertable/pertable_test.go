@@ -32,12 +32,12 @@ func TestRowsAreKeptOnlyUntilTheEnd(t *testing.T) {
 	expect := func(table uint32, plus, want int) {
 		t.Helper()
 		var got int
-		err := pertable.Query(t.Context(), conn, "SELECT v + $2 FROM facts WHERE relid = $1", table, plus).Scan(&got)
+		err := pertable.QueryTable(t.Context(), conn, "SELECT v + $2 FROM facts WHERE relid = $1", table, plus).Scan(&got)
 		if err != nil || got != want {
 			t.Errorf("table %d plus %d: got %d, %v; want %d", table, plus, got, err, want)
 		}
 	}
-	end := pertable.Together(conn, []uint32{1, 2})
+	end := pertable.ReadTogether(conn, []uint32{1, 2})
 	expect(1, 0, 10)
 	if _, err := conn.Exec(t.Context(), "UPDATE facts SET v = -v"); err != nil {
 		t.Fatal(err)
@@ -52,10 +52,10 @@ func TestRowsAreKeptOnlyUntilTheEnd(t *testing.T) {
 func TestAnErrorConcernsOnlyItsTable(t *testing.T) {
 	for _, setup := range []string{"SELECT", "BEGIN"} {
 		conn := connect(t, setup)
-		defer pertable.Together(conn, []uint32{1, 2, 3, 4})()
+		defer pertable.ReadTogether(conn, []uint32{1, 2, 3, 4})()
 		var got int
 		ask := func(table uint32) error {
-			return pertable.Query(t.Context(), conn, "SELECT 6 / (3 - $1::int8) WHERE $1 <> 4", table).Scan(&got)
+			return pertable.QueryTable(t.Context(), conn, "SELECT 6 / (3 - $1::int8) WHERE $1 <> 4", table).Scan(&got)
 		}
 		if err := errors.Join(ask(1), ask(2)); err != nil || got != 6 {
 			t.Errorf("after %s: got %d, %v; want 6", setup, got, err)

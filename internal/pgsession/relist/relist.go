@@ -42,12 +42,12 @@ type result struct {
 	fields  []pgconn.FieldDescription
 }
 
-// Enable makes Collect keep its results for as long as conn lives.
-func Enable(conn *pgx.Conn) { conn.PgConn().CustomData()[dataKey] = map[string]*result{} }
+// EnableRelist makes Relist keep its results for as long as conn lives.
+func EnableRelist(conn *pgx.Conn) { conn.PgConn().CustomData()[dataKey] = map[string]*result{} }
 
-// Collect is pgx.CollectRows for a query whose rows may come in any order. One result is kept for each text of query.
-// Without Enable, it runs the query as it is.
-func Collect[T any](
+// Relist is pgx.CollectRows for a query whose rows may come in any order. One result is kept for each text of query.
+// Without EnableRelist, it runs the query as it is.
+func Relist[T any](
 	ctx context.Context, conn *pgx.Conn, decode pgx.RowToFunc[T], query string, args ...any,
 ) ([]T, error) {
 	results, enabled := conn.PgConn().CustomData()[dataKey].(map[string]*result)
@@ -77,9 +77,9 @@ func Collect[T any](
 	return list, nil
 }
 
-// ForEach is like Collect for pgx.ForEachRow: it scans each row into dest, and calls f.
-func ForEach(ctx context.Context, conn *pgx.Conn, dest []any, f func(), query string, args ...any) error {
-	_, err := Collect(ctx, conn, func(r pgx.CollectableRow) (none struct{}, err error) {
+// RelistEach is like Relist for pgx.ForEachRow: it scans each row into dest, and calls f.
+func RelistEach(ctx context.Context, conn *pgx.Conn, dest []any, f func(), query string, args ...any) error {
+	_, err := Relist(ctx, conn, func(r pgx.CollectableRow) (none struct{}, err error) {
 		if err = r.Scan(dest...); err == nil {
 			f()
 		}

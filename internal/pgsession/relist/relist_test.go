@@ -26,7 +26,7 @@ func TestAKeptResultEqualsAFreshOne(t *testing.T) {
 			return conn
 		}
 		list := func(conn *pgx.Conn, above int) ([]string, error) {
-			rows, err := relist.Collect(t.Context(), conn, func(row pgx.CollectableRow) (string, error) {
+			rows, err := relist.Relist(t.Context(), conn, func(row pgx.CollectableRow) (string, error) {
 				values, err := row.Values()
 				return fmt.Sprintf("%#v", values), err
 			}, `SELECT id, v, v, ARRAY[v], 100 % id FROM t WHERE id > $1`, above)
@@ -34,7 +34,7 @@ func TestAKeptResultEqualsAFreshOne(t *testing.T) {
 			return rows, err
 		}
 		plain, keeping := connect(), connect()
-		relist.Enable(keeping)
+		relist.EnableRelist(keeping)
 		for _, step := range []struct {
 			sql   string
 			above int

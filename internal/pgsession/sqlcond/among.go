@@ -7,8 +7,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
-// Among returns the condition for the rows with one of these keys, of which there must be at least one.
-func Among(key []string, keys [][]string) string {
+// AmongKeys returns the condition for the rows with one of these keys, of which there must be at least one.
+func AmongKeys(key []string, keys [][]string) string {
 	var columns, rows []string
 	for _, name := range key {
 		// Unlike a cast to text, concat always gives the text that was read.

@@ -14,21 +14,21 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Forms returns the texts to put before and after a condition. The server must accept it in both, which it does not if
-// the condition closes our parenthesis and opens another. The line break ends a comment.
-func Forms() [2][2]string {
+// ConditionForms returns the texts to put before and after a condition. The server must accept it in both, which it
+// does not if the condition closes our parenthesis and opens another. The line break ends a comment.
+func ConditionForms() [2][2]string {
 	return [2][2]string{{" WHERE (", "\n)"}, {" WHERE CASE WHEN ", "\nTHEN true END"}}
 }
 
-// Check returns why condition is not a single condition on a table, or "". It evaluates nothing.
+// CheckCondition returns why condition is not a single condition on a table, or "". It evaluates nothing.
 //
 // It does not wait for a locked table. The server parses a statement before it takes a lock, so only the names and
 // types in the condition remain unchecked then.
-func Check(ctx context.Context, conn *pgx.Conn, schema, table, condition string) (problem string, err error) {
+func CheckCondition(ctx context.Context, conn *pgx.Conn, schema, table, condition string) (problem string, err error) {
 	if strings.ContainsRune(condition, 0) {
 		return "it has a NUL character", nil
 	}
-	for _, form := range Forms() {
+	for _, form := range ConditionForms() {
 		sql := "SELECT 1 FROM " + pgx.Identifier{schema, table}.Sanitize() + form[0] + condition + form[1]
 		err := pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '20ms'; SET LOCAL statement_timeout = '10s'"); err != nil {
@@ -54,7 +54,7 @@ func Check(ctx context.Context, conn *pgx.Conn, schema, table, condition string)
 
 const (
 	name = `(?:[\pL_][\pL\d_$]*|"(?:[^"]|"")+")`
-	// Only plain columns may follow ORDER BY. Anything else stays in the condition, where Check rejects it.
+	// Only plain columns may follow ORDER BY. Anything else stays in the condition, where CheckCondition rejects it.
 	sortKey = name + `(?:\s+(?:ASC|DESC))?`
 	query   = `(?is)^\s*SELECT\s+\*\s+FROM\s+(?:ONLY\s+)?(?:(` + name + `)\.)?(` + name + `)` +
 		`(?:\s+WHERE\b\s*(\S.*?))??(?:\s+ORDER\s+BY\s+` + sortKey + `(?:\s*,\s*` + sortKey + `)*)?\s*;?\s*$`
@@ -62,9 +62,9 @@ const (
 
 var selectQuery = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(query) })
 
-// OfSelect returns the condition of SELECT * FROM table [WHERE condition] [ORDER BY columns], which is "" for all rows.
-// ok is false for any other statement.
-func OfSelect(statement, schema, table string) (condition string, ok bool) {
+// ConditionOfSelect returns the condition of SELECT * FROM table [WHERE condition] [ORDER BY columns], which is "" for
+// all rows. ok is false for any other statement.
+func ConditionOfSelect(statement, schema, table string) (condition string, ok bool) {
 	m := selectQuery().FindStringSubmatch(statement)
 	if m == nil || unquote(m[2]) != table {
 		return "", false

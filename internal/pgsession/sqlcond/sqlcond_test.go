@@ -17,7 +17,7 @@ func TestOnlyAPlainSelectHasACondition(t *testing.T) {
 		`SELECT * FROM orders LIMIT 5`:                                        none,
 		`SELECT * FROM orders WHERE`:                                          none,
 	} {
-		got, ok := OfSelect(statement, "public", "orders")
+		got, ok := ConditionOfSelect(statement, "public", "orders")
 		if !ok {
 			got = none
 		}

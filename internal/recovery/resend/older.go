@@ -123,7 +123,7 @@ func (s *scan) read(ctx context.Context) (err error) {
 		return err
 	}
 	created, isPending := "NULL", "false"
-	if table.After != outbox.Keep {
+	if table.After != outbox.AfterKeep {
 		isPending = table.NotPublished()
 	}
 	if table.Created != "" {
@@ -174,7 +174,7 @@ func (s *scan) recentSQL(ctx context.Context, table *outbox.Table, created strin
 	var conditions []string
 	if !since.IsZero() {
 		recent := notBeforeSQL(created, since)
-		if table.After != outbox.Keep && table.Pending != "" && s.Began.IsZero() {
+		if table.After != outbox.AfterKeep && table.Pending != "" && s.Began.IsZero() {
 			recent = "(" + recent + " OR " + table.Pending + ")"
 		}
 		conditions = append(conditions, recent)

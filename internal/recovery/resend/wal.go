@@ -80,7 +80,7 @@ func (w *walk) read(ctx context.Context, from, until checkpoint.LSN) error {
 	if err := w.openRouter(ctx, stream); err != nil {
 		return err
 	}
-	var cursor cut.Cursor
+	var cursor cut.CutCursor
 	for {
 		ev, err := stream.Next(ctx)
 		switch {
@@ -90,7 +90,7 @@ func (w *walk) read(ctx context.Context, from, until checkpoint.LSN) error {
 			ev.Kind == replication.KindProgress && ev.LSN >= until:
 			return nil
 		case ev.Kind == replication.KindBegin:
-			cursor = cut.Begin(ev.Txn, w.o.Delivered)
+			cursor = cut.NewCutCursor(ev.Txn, w.o.Delivered)
 		case ev.Kind == replication.KindCommit:
 			w.onEnd(checkpoint.Position{LSN: ev.Txn.EndLSN, CommitLSN: ev.Txn.CommitLSN, CommitTime: ev.Txn.CommitTime})
 		case ev.Kind != replication.KindChange:
@@ -158,13 +158,13 @@ func (w *walk) openRouter(ctx context.Context, stream *replication.Stream) error
 	if _, err := lookup.Bind(ctx, wal.Conn, &o, wal.Live.Bindings.Clone(), 0); err != nil {
 		return err
 	}
-	in := routing.Input{Options: o, Topics: w.topics, Lookup: wal.Lookup, Checkpoint: wal.Live}
+	in := routing.RouterInput{Options: o, Topics: w.topics, Lookup: wal.Lookup, Checkpoint: wal.Live}
 	in.Lineage = lineage.New(wal.Spec.Lineage(), wal.Live)
-	var source *routing.Stream
+	var source *routing.RouterStream
 	if stream != nil {
-		source = &routing.Stream{Source: stream, Logger: zerolog.Nop()}
+		source = &routing.RouterStream{Source: stream, Logger: zerolog.Nop()}
 	}
-	r, err := routing.New(ctx, in, source)
+	r, err := routing.NewRouter(ctx, in, source)
 	if err != nil {
 		return err
 	}

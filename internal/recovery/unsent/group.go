@@ -85,7 +85,7 @@ func (g *Group) Add(ctx context.Context, name string) (_ *Search, err error) {
 func (g *Group) checkAccess(ctx context.Context, table uint32) (err error) {
 	conn := g.o.Finder.Conn
 	if !slices.Contains(g.asked, table) {
-		g.asked = append(pertable.Tables(conn), table)
+		g.asked = append(pertable.TablesReadTogether(conn), table)
 		if g.refused, err = snapshot.Access(ctx, conn, g.asked); err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (g *Group) judgeScans(ctx context.Context) error {
 			alone = append(alone, s)
 		}
 	}
-	end := pertable.Together(g.o.Finder.Conn, g.OIDs())
+	end := pertable.ReadTogether(g.o.Finder.Conn, g.OIDs())
 	err := judgeEach(ctx, together)
 	end()
 	if err != nil {

@@ -42,7 +42,7 @@ func (s *Search) readHistory(ctx context.Context) (err error) {
 	case glob.Value(s.o.Snapshot.Outbox, s.Name) != plan.BacklogAll:
 		h.began = began
 	}
-	h.skipsMarked = s.Table.After != outbox.Keep || glob.Value(s.o.Router.SkipsMarked, s.Name) ||
+	h.skipsMarked = s.Table.After != outbox.AfterKeep || glob.Value(s.o.Router.SkipsMarked, s.Name) ||
 		member.HasLeftOutMarked()
 	h.mayBeRestored = s.o.MayBeRestored
 	if s.typeOf(s.Table.Created) != pgtype.TimestamptzOID {
@@ -69,7 +69,7 @@ func entriesSince(state gapstate.State, o router.Options, lastSent time.Time) ti
 // pendingSQL returns the condition for the flag pending.
 func (s *Search) pendingSQL(ctx context.Context, member checkpoint.Member) (string, error) {
 	cp, isUnmarked := s.o.Checkpoint, cmp.Or(s.Table.Pending, "true")
-	if s.Table.After == outbox.Keep {
+	if s.Table.After == outbox.AfterKeep {
 		return "false", nil
 	}
 	if cp.After == nil && cp.Tables[member.OID].Unpublished == outbox.BeginsAgain { // no start has followed a move

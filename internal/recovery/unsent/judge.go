@@ -30,8 +30,8 @@ const (
 type match uint8
 
 const (
-	absent  match = iota
-	similar       // other content
+	notFound match = iota
+	similar        // other content
 	equal
 )
 
@@ -64,7 +64,7 @@ func (r row) is(f rowFlags) bool { return r.flags&f != 0 }
 
 // topic is what a topic still has.
 type topic struct {
-	evidence.Topic
+	evidence.Retention
 	name   string
 	number int  // of its topicLog
 	whole  bool // it is uncut, and has never been deleted
@@ -124,7 +124,7 @@ func (h history) judge(r row, t topic) verdict {
 		return settled
 	case provable:
 		return send
-	case r.youngXmin && r.match == absent:
+	case r.youngXmin && r.match == notFound:
 		return likely
 	}
 	return h.withoutProof(r, t)

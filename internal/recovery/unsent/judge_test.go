@@ -13,15 +13,15 @@ func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
 	at := func(d time.Duration, flags rowFlags) row { return row{created: last.Add(d), flags: flags | unmarked} }
 	with := func(r row, m match) row { r.match, r.written = m, last; return r }
 	since := func(first, complete time.Time, keeps time.Duration) topic {
-		return topic{Topic: evidence.Topic{First: first, Complete: complete, Keeps: keeps}}
+		return topic{Retention: evidence.Retention{First: first, Complete: complete, Keeps: keeps}}
 	}
 	unknownID := since(last.Add(-day), last.Add(-day), 0)
 	unknownID.Uncut = true
-	whole := topic{Topic: unknownID.Topic, whole: true}
+	whole := topic{Retention: unknownID.Retention, whole: true}
 	aged := since(last.Add(-7*day), last.Add(-6*day), 7*day)
 	emptied, recreated := since(now, now, 7*day), since(now, now, 0)
 	partly, purged := since(aged.First, now, 7*day), since(last.Add(-5*time.Minute), now, 7*day)
-	compacted := topic{Topic: evidence.Topic{Compacted: true}}
+	compacted := topic{Retention: evidence.Retention{Compacted: true}}
 	follows := func(r row) row { r.follows = true; return r }
 	exact, skips := history{exactHorizon: true}, history{skippedUntil: last.Add(-time.Minute)}
 	for name, tt := range map[string]struct {

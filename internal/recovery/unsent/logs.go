@@ -34,7 +34,7 @@ type logName struct {
 
 // topicLog is what the read of a topic has found, whichever outbox asks.
 type topicLog struct {
-	evidence.Topic
+	evidence.Retention
 	number   int   // counted from 1
 	err      error // that has ended the read
 	whole    bool  // as in topic
@@ -108,7 +108,7 @@ func (l *logs) read(ctx context.Context, t *topicLog, name string, rows *undeliv
 	facts.Recreated = o.State.Recreated(name, ids[name])
 	now := t.First
 	compactedUntil := o.State.CompactedUntil(name, now)
-	t.Topic = facts.Describe(now).Since(compactedUntil, now)
+	t.Retention = facts.Describe(now).Since(compactedUntil, now)
 	t.whole, t.hasHoles = t.Uncut && o.State.Topics[name] != "", t.Compacted || compactedUntil.After(t.First)
 	return nil
 }

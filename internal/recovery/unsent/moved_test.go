@@ -17,7 +17,7 @@ func TestAnIDAloneShowsAnEventInAnotherTopicOnlyIfItIsAUUID(t *testing.T) {
 		want match
 	}{
 		"a number with the same content": {entry{id: 5, key: 1, value: 1}, similar},
-		"a number with another value":    {entry{id: 5, key: 1, value: 2}, absent},
+		"a number with another value":    {entry{id: 5, key: 1, value: 2}, notFound},
 		"a UUID with another value":      {entry{id: 5, key: 1, value: 2, flags: hasUUID}, similar},
 	} {
 		if got := index.find(tt.row, 1, map[int]bool{1: true, 2: true}, true).match; got != tt.want {
@@ -48,9 +48,9 @@ func TestTheRecordsOfOtherTenantsShowNothingAboutARow(t *testing.T) {
 		want match
 	}{
 		"its own record":                       {entry{id: 5, key: 1, value: 1}, equal},
-		"the same id in its topic":             {entry{id: 5, key: 3, value: 3}, absent},
+		"the same id in its topic":             {entry{id: 5, key: 3, value: 3}, notFound},
 		"the same id and key in its topic":     {entry{id: 5, key: 1, value: 3}, similar},
-		"the same event in a topic of another": {entry{id: 5, key: 2, value: 2}, absent},
+		"the same event in a topic of another": {entry{id: 5, key: 2, value: 2}, notFound},
 	} {
 		if got := index.find(tt.row, 1, map[int]bool{1: true}, false).match; got != tt.want {
 			t.Errorf("%s: match %d, want %d", name, got, tt.want)

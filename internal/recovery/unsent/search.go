@@ -112,7 +112,7 @@ func (s *Search) describe(ctx context.Context) (err error) {
 	if err := s.Table.ReadSerial(ctx, f.Conn); err != nil {
 		return err
 	}
-	if s.Table.After != outbox.Keep {
+	if s.Table.After != outbox.AfterKeep {
 		if s.Target, err = outbox.NewTarget(ctx, f.Conn, s.Table); err != nil {
 			return err
 		}
@@ -262,7 +262,7 @@ func (s *Search) judgeRows(rows *fold.Spill) error {
 		if r.match != equal && s.hasFalseTime(r, t) {
 			r.created = time.Time{}
 		}
-		if r.match == absent {
+		if r.match == notFound {
 			s.dateByXmin(&r, e)
 		}
 		v := h.judge(r, t)

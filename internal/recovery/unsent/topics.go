@@ -85,7 +85,7 @@ func (s *Search) mayHaveOtherTopics() bool {
 // readTopic fills t from the log of its topic. The log has what was read before an error.
 func (s *Search) readTopic(ctx context.Context, t *topic, index int) error {
 	log, r := s.logs.of(ctx, t.name, s.rows), &s.records
-	t.Topic, t.whole, t.number, r.numbers[log.number] = log.Topic, log.whole, log.number, true
+	t.Retention, t.whole, t.number, r.numbers[log.number] = log.Retention, log.whole, log.number, true
 	if index == otherTopic { // its records may be another outbox's, so they show nothing about this one
 		return log.err
 	}

@@ -43,7 +43,7 @@ func (s *Search) Examples() (keys []string) {
 func (s *Search) UnjudgedSQL() string {
 	u, order := s.unjudged, s.Table.Order
 	if int64(len(u.keys)) == s.Unjudged {
-		return sqlcond.Among(order.Primary, u.keys)
+		return sqlcond.AmongKeys(order.Primary, u.keys)
 	}
 	var conditions []string
 	if u.lowestLead != none && !s.hidesKey() {

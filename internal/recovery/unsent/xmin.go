@@ -34,7 +34,7 @@ func (s *Search) judgeXmins(ctx context.Context, rows *fold.Spill) (err error) {
 		return nil
 	}
 	lacksTime := s.Table.Created == "" || s.filled.TrustsNone()
-	hasOnlyXmins := lacksTime && s.Table.After != outbox.Mark // a mark is an update
+	hasOnlyXmins := lacksTime && s.Table.After != outbox.AfterMark // a mark is an update
 	if hasOnlyXmins {
 		if err := eachEntry(rows.Parts[:], s.addLandmark); err != nil {
 			return err
@@ -66,7 +66,7 @@ func (s *Search) checkYouth(hasOnlyXmins bool) {
 
 func (s *Search) addLandmark(e entry) error {
 	found := e.found
-	if found.match == absent {
+	if found.match == notFound {
 		return nil
 	}
 	l, h := &s.landmarks, &s.history

@@ -24,8 +24,8 @@ func searchWith(t *testing.T, deliveries ...delivery) *Search {
 	s := &Search{history: history{now: now, passed: last, lastSent: last, hasLastSent: true, youth: evidence.Likely}}
 	s.landmarks.oldest, s.records.last.micros = map[int]landmark{}, last.UnixMicro()
 	s.records.topics = []*topic{
-		{Topic: evidence.Topic{First: last.Add(-6 * day), Complete: last.Add(-6 * day), Keeps: 7 * day}},
-		{Topic: evidence.Topic{First: now, Complete: now, Keeps: 7 * day}},
+		{Retention: evidence.Retention{First: last.Add(-6 * day), Complete: last.Add(-6 * day), Keeps: 7 * day}},
+		{Retention: evidence.Retention{First: now, Complete: now, Keeps: 7 * day}},
 	}
 	for _, d := range deliveries {
 		if err := s.addLandmark(entry{xmin: d.xmin, found: matched{equal, last.Add(-d.ago), !d.wasRead}}); err != nil {

@@ -98,7 +98,7 @@ const (
 
 type table struct {
 	def   snapshot.Table
-	state auditstate.State
+	state auditstate.AuditState
 	shown TableStatus
 	saved time.Time // when state was stored
 	due   time.Time
@@ -152,7 +152,7 @@ type Auditor struct {
 }
 
 // New returns an Auditor for a session that continues after committed. Its jobs run like those of sweeps.
-func New(o Options, sends difference.Options, host Host, committed checkpoint.Position) *Auditor {
+func New(o Options, sends difference.SenderOptions, host Host, committed checkpoint.Position) *Auditor {
 	a := &Auditor{
 		o: o, host: host, sweeps: sends.Sweep, pacer: &pacer{budget: o.Budget, lagging: o.Lagging},
 		tables: map[string]*table{}, active: map[string]*table{}, logged: map[string]time.Time{},
@@ -218,7 +218,7 @@ func (a *Auditor) table(def snapshot.Table) *table {
 	if t := a.tables[name]; t != nil {
 		return t
 	}
-	state, err := auditstate.ParseState(a.host.Member(name).Audit)
+	state, err := auditstate.ParseAuditState(a.host.Member(name).Audit)
 	if err != nil {
 		a.o.Logger.Warn().Err(err).Str("table", name).Msg("the audit of the table starts from the beginning")
 	}
@@ -280,7 +280,7 @@ func (a *Auditor) abandon(t *table) {
 
 func (a *Auditor) store(t *table) { a.storeAs(t, t.state) }
 
-func (a *Auditor) storeAs(t *table, s auditstate.State) {
+func (a *Auditor) storeAs(t *table, s auditstate.AuditState) {
 	text, err := s.Encode()
 	if err != nil { // the clock is beyond the year 9999
 		a.o.Logger.Error().Err(err).Stringer("table", t.def).Msg("cannot store the progress of the audit")
@@ -367,7 +367,7 @@ func (a *Auditor) compare(ctx context.Context, tasks []Task, paced bool) ([]Resu
 
 func (a *Auditor) taskOf(t *table) Task {
 	task := Task{
-		Table: t.def, To: auditstate.Slots, Events: t.state.Events, Unread: !a.host.Wanted(t.def),
+		Table: t.def, To: auditstate.AuditSlots, Events: t.state.Events, Unread: !a.host.Wanted(t.def),
 		Strict: t.answers && !t.def.Outbox, // an expired event must not be sent again
 		Repair: t.answers || a.repairsUnasked(t.def), Cost: &Cost{Since: a.now.Add(-a.turn())},
 	}
@@ -377,8 +377,8 @@ func (a *Auditor) taskOf(t *table) Task {
 	if t.answers && len(t.state.Differences) == 0 {
 		task.Events.Full = time.Time{} // the operator has found something before the floor
 	}
-	if r := t.state.Round; r.Width > 0 && r.Done < auditstate.Slots && !t.answers && t.splittable() {
-		task.From, task.To = r.Done, min(r.Done+r.Width, auditstate.Slots)
+	if r := t.state.Round; r.Width > 0 && r.Done < auditstate.AuditSlots && !t.answers && t.splittable() {
+		task.From, task.To = r.Done, min(r.Done+r.Width, auditstate.AuditSlots)
 	}
 	return task
 }
@@ -464,7 +464,7 @@ func (a *Auditor) finish(t *table) {
 func (t *table) endPart() {
 	s, r := &t.state, &t.result
 	if t.task.From == 0 {
-		s.Round = auditstate.Round{Began: r.Began.UTC().Truncate(time.Millisecond), Width: s.Round.Width}
+		s.Round = auditstate.AuditRound{Began: r.Began.UTC().Truncate(time.Millisecond), Width: s.Round.Width}
 		t.shown.Unchecked, t.shown.Intended, t.gap = 0, 0, fold.Complete
 	}
 	if s.Reloaded && r.Kept > 0 {
@@ -475,11 +475,11 @@ func (t *table) endPart() {
 	}
 	t.shown.Unchecked += r.Unchecked
 	t.shown.Intended += r.Kept + r.Skipped
-	if t.task.To-t.task.From == auditstate.Slots && r.Kept+r.Skipped+r.Differences["extra"] == 0 {
+	if t.task.To-t.task.From == auditstate.AuditSlots && r.Kept+r.Skipped+r.Differences["extra"] == 0 {
 		s.Kept, s.Reloaded = time.Time{}, false
 	}
 	s.Round.Done, s.Round.Differs = t.task.To, s.Round.Differs || len(r.Differences) > 0
-	if s.Round.Done < auditstate.Slots {
+	if s.Round.Done < auditstate.AuditSlots {
 		t.due = time.Time{}
 		return
 	}
@@ -494,7 +494,7 @@ func (t *table) endPart() {
 		}
 		t.shown.Examples, t.shown.Advice, t.repairs = nil, "", repairLog{}
 	}
-	s.Round = auditstate.Round{}
+	s.Round = auditstate.AuditRound{}
 }
 
 // show publishes what is known about a table.

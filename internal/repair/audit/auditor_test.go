@@ -58,7 +58,7 @@ func (b *bed) restart() {
 			b.tasks = append(b.tasks, tasks[0])
 			return []Result{b.result}, nil
 		},
-	}, difference.Options{
+	}, difference.SenderOptions{
 		Sweep: sweep.Options{Run: func(j sweep.Job) { b.job = j }}, Tables: b, Reader: b,
 	}, b, checkpoint.Position{})
 	b.step()
@@ -337,7 +337,7 @@ func TestWorkStaysWithinTheBudget(t *testing.T) {
 
 func TestTablesThatCannotBeComparedForOneCauseShareALogLine(t *testing.T) {
 	var out strings.Builder
-	a := New(Options{Logger: zerolog.New(&out)}, difference.Options{}, newBed(t), checkpoint.Position{})
+	a := New(Options{Logger: zerolog.New(&out)}, difference.SenderOptions{}, newBed(t), checkpoint.Position{})
 	a.now = time.Now()
 	for name, why := range map[string]string{"a": "public.a is locked", "b": "public.b is locked", "c": "no topic"} {
 		a.compared(&table{task: Task{Cost: &Cost{}}, def: snapshot.Table{Schema: "public", Name: name}, job: &job{}}, Result{Problem: why})

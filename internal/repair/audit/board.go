@@ -126,7 +126,7 @@ func (s *TableStatus) summarize(now time.Time) string {
 
 // HideValues removes the examples, and the values that an error quotes.
 func (s *TableStatus) HideValues(now time.Time) {
-	s.Examples, s.Problem = nil, rowvalue.Hide(s.Problem)
+	s.Examples, s.Problem = nil, rowvalue.HideValues(s.Problem)
 	if r := s.Repaired; r != nil {
 		s.Repaired = &Repaired{At: r.At, Differences: r.Differences}
 	}

@@ -42,7 +42,7 @@ func (a *Auditor) KeepRows(def snapshot.Table, now time.Time) {
 	a.compareAgain(t)
 }
 
-// KeepPartition is KeepRows for source.dropped-partitions. See auditstate.State for reloaded.
+// KeepPartition is KeepRows for source.dropped-partitions. See auditstate.AuditState for reloaded.
 func (a *Auditor) KeepPartition(def snapshot.Table, now time.Time, reloaded bool) {
 	if reloaded {
 		a.table(def).state.Reloaded = true

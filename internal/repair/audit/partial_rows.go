@@ -18,7 +18,7 @@ func (a *Auditor) judgePartialRows(t *table) {
 	case r.TooLarge, len(r.Differences) > 0, r.Gap != fold.Complete:
 	case t.lostValue:
 		r.Gap = fold.PartialRows
-	case t.task.To-t.task.From == auditstate.Slots:
+	case t.task.To-t.task.From == auditstate.AuditSlots:
 		a.host.RowsWhole(t.def.String())
 	}
 }

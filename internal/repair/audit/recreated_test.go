@@ -51,7 +51,7 @@ func newTopicBed(t *testing.T) *topicBed {
 			return map[string]string{topics[0]: b.id}, b.idErr
 		},
 	}
-	b.Auditor = New(o, difference.Options{Sweep: sweeps, Tables: b, Reader: b}, b, checkpoint.Position{LSN: 1})
+	b.Auditor = New(o, difference.SenderOptions{Sweep: sweeps, Tables: b, Reader: b}, b, checkpoint.Position{LSN: 1})
 	t.Cleanup(b.Close)
 	b.Step(b.now, true)
 	b.Sending(nil, checkpoint.Position{LSN: 1})

@@ -72,7 +72,7 @@ func (a *Auditor) report(t *table) {
 		r.Gone = nil
 	}
 	t.difference = &difference.Difference{
-		Table: t.def, Key: r.Key, Rows: &difference.Keys{},
+		Table: t.def, Key: r.Key, Rows: &difference.KeyList{},
 		Extra: sweep.Found{
 			Records: r.Gone, Read: r.Read, TopicID: r.topicID, Reason: Reason,
 			ByProducer: !t.answers, Asked: t.answers,
@@ -96,7 +96,7 @@ func (a *Auditor) deleted(t *table, swept sweep.Table, o sweep.Outcome) {
 	if !t.answers { // the audit's own report has these keys, and no approval waits for them
 		t.repairs.foreign, o.Unproven = o.Unproven > 0, 0
 	}
-	a.host.HoldDeletes(swept, policy.Request, o)
+	a.host.HoldDeletes(swept, policy.CauseRequest, o)
 }
 
 // foreignAdvice is for extra keys whose records have none of the connector's producer ids.
@@ -124,7 +124,7 @@ func (a *Auditor) whyNoRepair(t *table) string {
 	if keep != "" {
 		rows -= r.Differences["extra"]
 	}
-	rows = rows * auditstate.Slots / int64(t.task.To-t.task.From)
+	rows = rows * auditstate.AuditSlots / int64(t.task.To-t.task.From)
 	retyped := len(a.host.Member(t.def.String()).FormerKeyTypes) > 0
 	switch {
 	case split > 0 && split == sum(r.Differences):

@@ -19,7 +19,7 @@ const (
 )
 
 // nextRound returns when a table with this state is due.
-func (a *Auditor) nextRound(s auditstate.State) time.Time {
+func (a *Auditor) nextRound(s auditstate.AuditState) time.Time {
 	if a.o.Period == 0 || s.Ended.IsZero() || s.Requested || s.Round.Done > 0 {
 		return time.Time{}
 	}
@@ -33,7 +33,7 @@ func (a *Auditor) schedule(t *table) {
 	}
 	next := a.now.Add(min(a.o.Period, retryFailed))
 	if t.state.TooLarge {
-		t.state.Round = auditstate.Round{}
+		t.state.Round = auditstate.AuditRound{}
 	}
 	if t.shown.Problem == "" {
 		t.state.Ended = a.now.UTC().Truncate(time.Second)

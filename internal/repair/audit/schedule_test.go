@@ -91,7 +91,7 @@ func TestADailyAuditWarnsOnlyOfWhatLasts(t *testing.T) {
 func TestSmallTablesComeFirstUnlessOneStarves(t *testing.T) {
 	b := newDailyBed(t)
 	tried := func(rows int64, ago time.Duration) *table {
-		return &table{def: snapshot.Table{Estimate: rows}, state: auditstate.State{Tried: b.now.Add(-ago)}}
+		return &table{def: snapshot.Table{Estimate: rows}, state: auditstate.AuditState{Tried: b.now.Add(-ago)}}
 	}
 	if !slices.IsSortedFunc([]*table{tried(900, 3*day), tried(1, day), tried(500, day+time.Hour)}, b.compareTurns) {
 		t.Error("want the starving table, the small one, and the large one")

@@ -30,8 +30,8 @@ type Searched struct {
 	Forbidden, TooLarge bool
 
 	TableRows int64
-	Keys      difference.Keys // in place of Result.Rows
-	More      bool            // some differences did not fit in memory
+	Keys      difference.KeyList // in place of Result.Rows
+	More      bool               // some differences did not fit in memory
 	// Unfit means that single records cannot repair the topic: it does not exist, or has rows with other key columns.
 	Unfit bool
 	// AllOwn means that the topic has no truncate, and that each of its records was taken for the table's.

@@ -19,7 +19,7 @@ type Task struct {
 	// From and To select the slots of the keys; see Round.
 	From, To int
 	// Events is the progress of an outbox table.
-	Events auditstate.Events
+	Events auditstate.AuditEvents
 	// Unread means that the configuration gives the table no snapshot, so rows without a record are in order.
 	Unread bool
 	// Strict counts what retention, compaction or Unread explain as differences too, like verify.
@@ -50,9 +50,9 @@ type Result struct {
 	Differences map[string]int64 // by kind
 	Examples    []Example
 	// Events replaces Task.Events if there are no differences.
-	Events auditstate.Events
+	Events auditstate.AuditEvents
 	// Floor replaces State.Floor likewise.
-	Floor auditstate.Floor
+	Floor auditstate.AuditFloor
 
 	// Rows has the values of the columns Key for each row that is missing or differs. Gone has the extra keys. Both
 	// leave out what a repair cannot cure, and end at a limit of memory.

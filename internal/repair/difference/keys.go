@@ -9,18 +9,18 @@ import (
 // keysPerRead is well below the number of keys at which the Merger reads a whole table instead.
 const keysPerRead = 2000
 
-// Keys is a compact list of the values of keys. Each value is in the form of fold.AppendBytes.
-type Keys []byte
+// KeyList is a compact list of the values of keys. Each value is in the form of fold.AppendBytes.
+type KeyList []byte
 
 // Add appends keys.
-func (k *Keys) Add(keys [][]string) {
+func (k *KeyList) Add(keys [][]string) {
 	for _, text := range slices.Concat(keys...) {
 		*k = fold.AppendBytes(*k, []byte(text))
 	}
 }
 
 // Take removes as many keys of a width as one read can have, and returns them.
-func (k *Keys) Take(columns int) (keys [][]string) {
+func (k *KeyList) Take(columns int) (keys [][]string) {
 	const maxBytes = 1 << 20
 	for before := len(*k); len(*k) > 0 && len(keys) < keysPerRead && before-len(*k) < maxBytes; {
 		key := make([]string, columns)

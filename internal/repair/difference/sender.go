@@ -20,16 +20,16 @@ type KeyReader interface {
 	KeysLeft(t snapshot.Table) [][]string
 }
 
-// Tables is what a Sender must know of tables. Keeps is that of sweep.Host.
-type Tables interface {
+// SenderTables is what a Sender must know of tables. Keeps is that of sweep.Host.
+type SenderTables interface {
 	Describe(t snapshot.Table) sweep.Table
 	Keeps(t sweep.Table) bool
 }
 
-// Options configures a Sender.
-type Options struct {
+// SenderOptions configures a Sender.
+type SenderOptions struct {
 	Sweep  sweep.Options
-	Tables Tables
+	Tables SenderTables
 	Reader KeyReader
 }
 
@@ -39,7 +39,7 @@ type Difference struct {
 	Extra sweep.Found
 	// Rows has the values of the columns Key for each row to send. The Sender removes those that it passes on.
 	Key  []string
-	Rows *Keys
+	Rows *KeyList
 
 	// Waits reports whether the deletes must wait for now.
 	Waits func(sweep.Table) bool
@@ -64,7 +64,7 @@ type Sender struct {
 }
 
 // NewSender returns a Sender for a session that continues after committed.
-func NewSender(o Options, committed checkpoint.Position) *Sender {
+func NewSender(o SenderOptions, committed checkpoint.Position) *Sender {
 	h := host{o.Tables, map[string]*Difference{}}
 	return &Sender{Deletes: sweep.New(o.Sweep, h, committed), host: h, reader: o.Reader}
 }
@@ -111,7 +111,7 @@ func (s *Sender) Stop(d *Difference) {
 
 // host is the sweep.Host of a Sender.
 type host struct {
-	Tables
+	SenderTables
 	deleting map[string]*Difference // by schema.table
 }
 

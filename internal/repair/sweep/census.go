@@ -13,7 +13,7 @@ import (
 // census lists the tables of the connector that have records in a topic below certain offsets. A shard that joins a
 // topic with a thousand tenants then reads it once, not once for each. The zero value knows nothing.
 type census struct {
-	prefix  []byte // of the connector's sharing.Header
+	prefix  []byte // of the connector's sharing.SharingHeader
 	offsets []int64
 	expired bool            // the topic has lost records
 	tables  map[string]bool // nil once a record has no header, because it could be any table's
@@ -33,7 +33,7 @@ func (c *census) add(r *kgo.Record) {
 	if !old && fold.Header(r, "repair") == nil {
 		return
 	}
-	id := fold.Header(r, sharing.Header)
+	id := fold.Header(r, sharing.SharingHeader)
 	if table, ours := bytes.CutPrefix(id, c.prefix); id == nil {
 		c.tables = nil
 	} else if ours && !c.tables[string(table)] {

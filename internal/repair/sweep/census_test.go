@@ -9,15 +9,15 @@ import (
 func TestACensusOnlyRulesOutTablesWithoutOldRecords(t *testing.T) {
 	offsets := []int64{100}
 	c := newCensus("shop", offsets)
-	c.add(record(1, "1", "{}", sharing.Header, "shop.s.old"))
-	c.add(record(2, "1", "{}", sharing.Header, "shard.s.new"))
-	c.add(record(100, "1", "{}", sharing.Header, "shop.s.new"))
+	c.add(record(1, "1", "{}", sharing.SharingHeader, "shop.s.old"))
+	c.add(record(2, "1", "{}", sharing.SharingHeader, "shard.s.new"))
+	c.add(record(100, "1", "{}", sharing.SharingHeader, "shop.s.new"))
 	c.add(record(101, "1", "{}"))
 	old, fresh := Table{Schema: "s", Name: "old"}, Table{Schema: "s", Name: "new"}
 	if c.lacks(old, offsets) || !c.lacks(fresh, offsets) || c.lacks(fresh, []int64{101}) {
 		t.Errorf("wrong answers from %v", c.tables)
 	}
-	c.add(record(102, "1", "", sharing.Header, "shop.s.swept", "repair", "gap"))
+	c.add(record(102, "1", "", sharing.SharingHeader, "shop.s.swept", "repair", "gap"))
 	if c.lacks(Table{Schema: "s", Name: "swept"}, offsets) {
 		t.Error("a table whose sweep has begun was ruled out")
 	}

@@ -42,13 +42,13 @@ type gate struct {
 func evidenceOf(whose fold.Whose) policy.Evidence {
 	switch whose {
 	case fold.Own:
-		return policy.Proven
+		return policy.EvidenceProven
 	case fold.Stray:
-		return policy.Stray
+		return policy.EvidenceStray
 	case fold.Unproven:
-		return policy.Unproven
+		return policy.EvidenceUnproven
 	}
-	return policy.Contested
+	return policy.EvidenceContested
 }
 
 func (g *gate) count(v policy.Verdict) (n int64) {
@@ -67,7 +67,7 @@ func (k *keys) applyLimit(ctx context.Context) error {
 	if err := k.searchRest(ctx); err != nil {
 		return err
 	}
-	k.aboveLimit, k.limit = k.deleted+k.count(policy.Delete) > k.limit, 0
+	k.aboveLimit, k.limit = k.deleted+k.count(policy.VerdictDelete) > k.limit, 0
 	if k.aboveLimit {
 		return nil
 	}
@@ -77,16 +77,16 @@ func (k *keys) applyLimit(ctx context.Context) error {
 
 // outcome is valid once next has returned no key.
 func (k *keys) outcome() Outcome {
-	o := Outcome{Coverage: fold.Coverage{Kept: k.count(policy.WaitKept), Unproven: k.count(policy.WaitUnproven)}}
+	o := Outcome{Coverage: fold.Coverage{Kept: k.count(policy.VerdictWaitKept), Unproven: k.count(policy.VerdictWaitUnproven)}}
 	if k.aboveLimit {
-		o.AboveLimit = k.count(policy.Delete)
+		o.AboveLimit = k.count(policy.VerdictDelete)
 	}
 	o.Expiry, o.LosesTruncate = k.expiry, k.losesTruncate
 	if k.only == nil { // otherwise a comparison has judged the rest of the topic
 		o.Doubted = k.used || !k.source.joins(k.repair, k.source.table)
 		o.Obstacle = k.keyless.obstacle()
 	}
-	if k.count(policy.Leave) > 0 {
+	if k.count(policy.VerdictLeave) > 0 {
 		o.Obstacle = Anonymous
 	}
 	return o

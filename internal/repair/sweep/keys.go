@@ -156,7 +156,7 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	if err != nil {
 		return err
 	}
-	kind, evidence := entryClears, policy.Proven
+	kind, evidence := entryClears, policy.EvidenceProven
 	// The value of a fresh row is of no interest. A streamed delete that counts as one also leaves nothing to delete.
 	mayBeTruncate := raw == nil || string(key) == "{}"
 	if k.lost.count > 0 && mayBeOwn && !mayBeTruncate && fold.Header(r, "position") != nil {
@@ -402,7 +402,7 @@ func (k *keys) search(part *fold.Part) error {
 		_, gone.twin = freshRows[gone.row]
 		verdict := policy.Gate(gone.evidence, gone.twin, k.authority)
 		k.verdicts[k.part][verdict]++
-		if verdict != policy.Delete {
+		if verdict != policy.VerdictDelete {
 			continue
 		}
 		if len(gone.columns) == 0 {

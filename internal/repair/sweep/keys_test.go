@@ -76,9 +76,9 @@ func TestWhichKeysAreGone(t *testing.T) {
 		return func(s *source) { s.Router.Unwrapped, s.table.Neighbors = true, neighbors }
 	}
 	// with changes the options from which the source is made.
-	with := func(unwrapped bool, t sharing.Table, others bool) func(*source) {
+	with := func(unwrapped bool, t sharing.Sharing, others bool) func(*source) {
 		return func(s *source) {
-			s.Router.Unwrapped, s.Router.Sharing = unwrapped, func(string, string) sharing.Table { return t }
+			s.Router.Unwrapped, s.Router.Sharing = unwrapped, func(string, string) sharing.Sharing { return t }
 			s.Router.OthersWrite = func(string, string) (bool, error) { return others, nil }
 			*s = *newSource(s.Format, s.table, false)
 		}
@@ -89,8 +89,8 @@ func TestWhichKeysAreGone(t *testing.T) {
 		r.ProducerID, r.Attrs = producer, kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: true})
 		return r
 	}
-	const two, from, inKey = `{"id":2}`, sharing.Header, `{"id":1,"f":"x"}`
-	unique, sourced := sharing.Table{Shared: true}, sharing.Table{Shared: true, Field: "f", Source: "x"}
+	const two, from, inKey = `{"id":2}`, sharing.SharingHeader, `{"id":1,"f":"x"}`
+	unique, sourced := sharing.Sharing{Shared: true}, sharing.Sharing{Shared: true, Field: "f", Source: "x"}
 	for name, tc := range map[string]struct {
 		set     func(*source)
 		records []*kgo.Record
@@ -142,9 +142,9 @@ func TestWhichKeysAreGone(t *testing.T) {
 			record(1, one, one, from, "shop.s.a"), record(2, "{}", `{"__truncated":true}`, from, "shard.s.a"),
 		}, one + " in 0"},
 		"bare, from before sharing":  {with(true, unique, false), []*kgo.Record{record(1, one, one)}, "unsure"},
-		"bare, from before a route":  {with(true, sharing.Table{Routed: true}, false), []*kgo.Record{record(1, one, one)}, "unsure"},
+		"bare, from before a route":  {with(true, sharing.Sharing{Routed: true}, false), []*kgo.Record{record(1, one, one)}, "unsure"},
 		"bare, a shard has joined":   {bare(), []*kgo.Record{record(1, one, one, from, "shard.s.a")}, ""},
-		"bare, both refuse to share": {with(true, sharing.Table{}, true), []*kgo.Record{record(1, one, one)}, "unsure"},
+		"bare, both refuse to share": {with(true, sharing.Sharing{}, true), []*kgo.Record{record(1, one, one)}, "unsure"},
 		"bare, Debezium's sources": {with(true, sourced, false), []*kgo.Record{
 			record(1, inKey, one), record(2, `{"id":1,"f":"y"}`, one),
 		}, inKey + " in 0"},
@@ -158,7 +158,7 @@ func TestWhichKeysAreGone(t *testing.T) {
 		"equal database names": {with(false, unique, false), []*kgo.Record{
 			record(1, one, envelope("c", dbz), from, "shop.s.a"), record(2, two, envelope("c", dbz), from, "shard.s.a"),
 		}, one + " in 0"},
-		"equal database names, no header": {with(false, sharing.Table{}, true), []*kgo.Record{record(1, one, envelope("c", dbz))}, "unsure"},
+		"equal database names, no header": {with(false, sharing.Sharing{}, true), []*kgo.Record{record(1, one, envelope("c", dbz))}, "unsure"},
 	} {
 		s := newSource(testFormat(), testTable(), false)
 		if tc.set != nil {

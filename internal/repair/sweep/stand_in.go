@@ -15,5 +15,5 @@ func (k *keys) addStandIn(r *kgo.Record) error {
 	if key == nil || !readWithKey || !k.source.Router.Tombstones {
 		return nil
 	}
-	return k.put(entryStandIn, policy.Proven, r.Partition, key, key)
+	return k.put(entryStandIn, policy.EvidenceProven, r.Partition, key, key)
 }

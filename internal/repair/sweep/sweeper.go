@@ -130,7 +130,7 @@ type repair struct {
 
 func (s *Sweeper) authority(r *repair) policy.Authority {
 	return policy.Authority{
-		Approved: r.Approved, Empties: r.Reason == policy.Request || Streamed(r.Truncate),
+		Approved: r.Approved, Empties: r.Reason == policy.CauseRequest || Streamed(r.Truncate),
 		Asked: r.asked, Kept: s.host.Keeps(r.table), Mixed: s.o.Mixed != nil && s.o.Mixed(r.table),
 	}
 }

@@ -151,14 +151,14 @@ func TestATableIsReadAgainAfterTheDeletesOfItsFormerKeys(t *testing.T) {
 		key                []string
 		again              bool
 	}{
-		{policy.Replaced, `{"id":1}`, `{"id":1,"day":2}`, []string{"id", "day"}, true},
-		{policy.Replaced, `{"id":1,"day":2}`, `{"id":1}`, []string{"id"}, true},
-		{policy.Key, `{"id":"1.0"}`, `{"id":"1.00"}`, []string{"id"}, true},
-		{policy.Rewrite, `{"id":"2024-01-01T00:00:00"}`, `{"id":"2024-01-01T00:00:00Z"}`, []string{"id"}, true},
-		{policy.Rewrite, `{"id":1}`, `{"id":1}`, []string{"id"}, false},
-		{policy.Gap, `{"id":1}`, `{"id":2}`, []string{"id"}, false},
-		{policy.Gap, `{"id":1,"__source":"x"}`, `{"id":2}`, []string{"id"}, false},
-		{policy.Gap, `1`, `2`, []string{"id"}, false},
+		{policy.CauseReplaced, `{"id":1}`, `{"id":1,"day":2}`, []string{"id", "day"}, true},
+		{policy.CauseReplaced, `{"id":1,"day":2}`, `{"id":1}`, []string{"id"}, true},
+		{policy.CauseKey, `{"id":"1.0"}`, `{"id":"1.00"}`, []string{"id"}, true},
+		{policy.CauseRewrite, `{"id":"2024-01-01T00:00:00"}`, `{"id":"2024-01-01T00:00:00Z"}`, []string{"id"}, true},
+		{policy.CauseRewrite, `{"id":1}`, `{"id":1}`, []string{"id"}, false},
+		{policy.CauseGap, `{"id":1}`, `{"id":2}`, []string{"id"}, false},
+		{policy.CauseGap, `{"id":1,"__source":"x"}`, `{"id":2}`, []string{"id"}, false},
+		{policy.CauseGap, `1`, `2`, []string{"id"}, false},
 	} {
 		b := newBench(t, record(1, tc.old, envelope("c", ours)), record(100, tc.fresh, envelope("r", ours)))
 		b.Begin(Table{Schema: "s", Name: "a", Key: tc.key}, checkpoint.Repair{Reason: tc.reason, Offsets: []int64{100}}, false)
@@ -174,8 +174,8 @@ func TestAResumedSweepFindsTheTwinOfAKeyThatIsDeletedAlready(t *testing.T) {
 	for fresh, again := range map[string]bool{twin: true, twin + "@1": true, old: false, `{"id":2}`: false} {
 		for _, value := range []string{envelope("d", ours), ""} { // compaction leaves only the tombstone
 			b := newBench(t, record(1, old, envelope("c", ours)),
-				record(100, old, value, "repair", policy.Gap), record(101, fresh, envelope("c", ours)))
-			b.Begin(testTable(), checkpoint.Repair{Reason: policy.Gap, Offsets: []int64{100}}, false)
+				record(100, old, value, "repair", policy.CauseGap), record(101, fresh, envelope("c", ours)))
+			b.Begin(testTable(), checkpoint.Repair{Reason: policy.CauseGap, Offsets: []int64{100}}, false)
 			if b.run(t); !b.Idle() || b.swept.Again != again {
 				t.Errorf("with the row %s and the delete %q, the repair ends as %+v", fresh, value, b.swept)
 			}

@@ -69,7 +69,7 @@ SELECT c.oid, n.nspname::text, c.relname::text, ` + parentSQL + `, ` + inheritsS
 		t   catalogTable
 	)
 	columns := []any{&oid, &t.schema, &t.name, &t.parent, &t.inherits, &t.partitioned, &t.listed, &c.viaRoot}
-	if err := relist.ForEach(ctx, conn, columns, func() { c.tables[oid] = t }, query, publication); err != nil {
+	if err := relist.RelistEach(ctx, conn, columns, func() { c.tables[oid] = t }, query, publication); err != nil {
 		return catalog{}, fmt.Errorf("read partition trees: %w", err)
 	}
 	var err error

@@ -17,11 +17,11 @@ type Families struct {
 	// Selects is source.tables, without the children that it brings along.
 	Selects func(schema, table string) bool
 
-	roots atomic.Pointer[map[string]sharing.Root] // by schema.table
+	roots atomic.Pointer[map[string]sharing.FamilyRoot] // by schema.table
 }
 
 // Root returns the root of a table's family, which may be the table itself. ok is false if it has no family.
-func (fs *Families) Root(schema, table string) (root sharing.Root, ok bool) {
+func (fs *Families) Root(schema, table string) (root sharing.FamilyRoot, ok bool) {
 	if roots := fs.roots.Load(); roots != nil {
 		root, ok = (*roots)[schema+"."+table]
 	}
@@ -61,9 +61,9 @@ func (t *Tracker) rootOf(f forest, oid uint32) uint32 {
 
 // publish replaces the names with those of f.roots.
 func (fs *Families) publish(f forest) {
-	byName, current := map[string]sharing.Root{}, map[uint32]sharing.Root{}
+	byName, current := map[string]sharing.FamilyRoot{}, map[uint32]sharing.FamilyRoot{}
 	for child, oid := range f.roots {
-		root := sharing.Root{OID: oid, Schema: f.tables[oid].Schema, Name: f.tables[oid].Name}
+		root := sharing.FamilyRoot{OID: oid, Schema: f.tables[oid].Schema, Name: f.tables[oid].Name}
 		current[child], current[oid] = root, root
 		for _, name := range append([]string{f.tables[child].String()}, f.captured[child]...) {
 			byName[name] = root

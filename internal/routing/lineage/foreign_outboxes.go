@@ -41,7 +41,7 @@ func (t *Tracker) readSenders(ctx context.Context, conn *replication.Conn, f for
 	})
 	senders, recorded := map[uint32]string{}, map[replication.Owner]bool{}
 	for _, claim := range others {
-		routes, found := routenote.Parse[foreignRoute](claim.Comment)
+		routes, found := routenote.ParseRouteNote[foreignRoute](claim.Comment)
 		recorded[claim.Owner] = recorded[claim.Owner] || found
 		for _, route := range routes {
 			for oid, b := range f.tables {

@@ -33,7 +33,7 @@ func ReadInheritance(ctx context.Context, conn *replication.Conn, only uint32) (
 	f := forest{tables: map[uint32]checkpoint.BoundTable{}}
 	var oid uint32
 	var b checkpoint.BoundTable
-	if err := relist.ForEach(ctx, conn, []any{&oid, &b.Inherits}, func() { f.tables[oid] = b }, query); err != nil {
+	if err := relist.RelistEach(ctx, conn, []any{&oid, &b.Inherits}, func() { f.tables[oid] = b }, query); err != nil {
 		return nil, fmt.Errorf("read the parents of tables: %w", err)
 	}
 	above := map[uint32][]uint32{}

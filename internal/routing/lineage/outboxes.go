@@ -112,6 +112,6 @@ func (s shape) looksLikeOutbox() bool {
 		return true
 	}
 	has := func(names outboxname.Names) bool { return slices.ContainsFunc(s.columns, names.Has) }
-	isRouted := has(outboxname.Roles["aggregate_id"]) || has(outboxname.Topic)
-	return isRouted && has(outboxname.Roles["payload"])
+	isRouted := has(outboxname.OutboxRoles["aggregate_id"]) || has(outboxname.TopicColumns)
+	return isRouted && has(outboxname.OutboxRoles["payload"])
 }

@@ -140,7 +140,7 @@ func (s *Secrets) WasSent(table uint32, number int16, column string) bool {
 	if hasSecret(was.secrets, line, checkpoint.SecretColumn{Name: column}) {
 		return false
 	}
-	if was.hadSetting && secretname.Matches(column) { // every release withholds those names
+	if was.hadSetting && secretname.IsSecretName(column) { // every release withholds those names
 		return false
 	}
 	hid := func(oid uint32) bool {

@@ -30,7 +30,7 @@ func candidateTables(
 ) (oids []uint32, err error) {
 	var oid uint32
 	var name string
-	err = relist.ForEach(ctx, conn, []any{&oid, &name}, func() {
+	err = relist.RelistEach(ctx, conn, []any{&oid, &name}, func() {
 		if known[oid].Parent != 0 || glob.Any(patterns, name) {
 			oids = append(oids, oid)
 		}

@@ -11,11 +11,11 @@ import (
 func (l *Lookup) Layouts(oids []uint32) (map[uint32][]string, error) {
 	ctx, cancel := context.WithTimeout(l.base, Timeout)
 	defer cancel()
-	defer pertable.Together(l.conn, oids)()
+	defer pertable.ReadTogether(l.conn, oids)()
 	layouts := map[uint32][]string{}
 	for _, oid := range oids {
 		var names []string
-		err := pertable.Query(ctx, l.conn, `
+		err := pertable.QueryTable(ctx, l.conn, `
 SELECT array_agg(CASE WHEN attisdropped THEN '' ELSE attname::text END ORDER BY attnum) FROM pg_catalog.pg_attribute
  WHERE attrelid = $1 AND attnum > 0`, oid).Scan(&names)
 		if err != nil {

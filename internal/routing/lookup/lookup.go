@@ -119,7 +119,7 @@ func (l *Lookup) Outboxes(
 		}
 	}
 	r.Outboxes(outboxes)
-	defer pertable.Together(l.conn, slices.Collect(maps.Keys(outboxes)))()
+	defer pertable.ReadTogether(l.conn, slices.Collect(maps.Keys(outboxes)))()
 	for oid := range outboxes {
 		columns, err := replication.GeneratedColumns(ctx, l.conn, oid)
 		if err != nil {

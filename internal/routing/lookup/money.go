@@ -19,7 +19,7 @@ func (l *Lookup) ReadMoneyScale(o *router.Options) error {
 	defer cancel()
 	d := *o.Debezium // other routers share the original
 	const sql = "SELECT pg_catalog.scale(1::pg_catalog.money::pg_catalog.numeric)"
-	if err := pertable.Once(ctx, l.conn, sql).Scan(&d.MoneyScale); err != nil {
+	if err := pertable.QueryOnce(ctx, l.conn, sql).Scan(&d.MoneyScale); err != nil {
 		return fmt.Errorf("read the decimals of money: %w", err)
 	}
 	o.Debezium = &d

@@ -14,7 +14,7 @@ import (
 // they share none. pg_partman and pgslice leave the parent without a key, because it would need the partition column.
 func PartitionsKey(ctx context.Context, conn *replication.Conn, rel *replication.Relation) (key []int, err error) {
 	var names []string
-	err = pertable.Query(ctx, conn, `
+	err = pertable.QueryTable(ctx, conn, `
 SELECT CASE WHEN count(DISTINCT key) = 1 THEN min(key) END
   FROM (SELECT ARRAY(
           SELECT a.attname::text FROM pg_catalog.pg_index i JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid

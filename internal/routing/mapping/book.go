@@ -28,8 +28,8 @@ type table struct {
 	columns columns
 }
 
-// Book holds the mappings of a connector for one session or command. It is safe for concurrent use.
-type Book struct {
+// Mappings holds the mappings of a connector for one session or command. It is safe for concurrent use.
+type Mappings struct {
 	changed atomic.Bool // since the last Bind
 
 	mu        sync.Mutex
@@ -43,7 +43,7 @@ type Book struct {
 type Namesake struct{ Used, Other string }
 
 // Mapper returns a function for router.Options.Mapper. entries lists the names and patterns of the outbox entries.
-func (b *Book) Mapper(c Catalog, entries []string) func(extras.OutboxRows) (extras.Mapping, error) {
+func (b *Mappings) Mapper(c Catalog, entries []string) func(extras.OutboxRows) (extras.Mapping, error) {
 	entryOf := map[string]string{}
 	for _, entry := range entries {
 		entryOf[entry] = entry
@@ -62,7 +62,7 @@ func (b *Book) Mapper(c Catalog, entries []string) func(extras.OutboxRows) (extr
 }
 
 // refresh reads the columns of all tables at first, and later those of a table whose rows have others.
-func (b *Book) refresh(c Catalog, rows extras.OutboxRows) error {
+func (b *Mappings) refresh(c Catalog, rows extras.OutboxRows) error {
 	if slices.Equal(b.layouts[rows.OID].live(), rows.Columns) {
 		return nil
 	}
@@ -89,7 +89,7 @@ func (b *Book) refresh(c Catalog, rows extras.OutboxRows) error {
 }
 
 // columnsOf returns a table's own mapping, or that of its predecessor or of a like table, or else a new one.
-func (b *Book) columnsOf(rows extras.OutboxRows, entryOf map[string]string) (_ columns, established bool) {
+func (b *Mappings) columnsOf(rows extras.OutboxRows, entryOf map[string]string) (_ columns, established bool) {
 	if t, ok := b.tables[rows.OID]; ok {
 		return t.columns, true
 	}
@@ -116,7 +116,7 @@ func (b *Book) columnsOf(rows extras.OutboxRows, entryOf map[string]string) (_ c
 	return firstColumns(l), false
 }
 
-func (b *Book) set(oid uint32, t table) {
+func (b *Mappings) set(oid uint32, t table) {
 	if !reflect.DeepEqual(b.tables[oid], t) {
 		b.tables[oid] = t
 		b.changed.Store(true)
@@ -124,7 +124,7 @@ func (b *Book) set(oid uint32, t table) {
 }
 
 // Has reports whether a table has a mapping.
-func (b *Book) Has(oid uint32) bool {
+func (b *Mappings) Has(oid uint32) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	_, ok := b.tables[oid]
@@ -132,28 +132,28 @@ func (b *Book) Has(oid uint32) bool {
 }
 
 // Forget removes a mapping that was made too early. The table must have had no event.
-func (b *Book) Forget(oid uint32) {
+func (b *Mappings) Forget(oid uint32) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.tables, oid)
 }
 
 // Notes returns what an operator should know about the last version of a table that has fit its entry.
-func (b *Book) Notes(oid uint32) []string {
+func (b *Mappings) Notes(oid uint32) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.notes[oid]
 }
 
 // Namesakes returns those of the last version of a table that has fit its entry.
-func (b *Book) Namesakes(oid uint32) []Namesake {
+func (b *Mappings) Namesakes(oid uint32) []Namesake {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.namesakes[oid]
 }
 
 // Find returns the indexes of some columns in an earlier version of their table, or nil if that lacks one.
-func (b *Book) Find(rel *replication.Relation, names []string) (indexes []int) {
+func (b *Mappings) Find(rel *replication.Relation, names []string) (indexes []int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var earlier []string
@@ -177,7 +177,7 @@ func (b *Book) Find(rel *replication.Relation, names []string) (indexes []int) {
 }
 
 // CurrentNames returns the latest names of some columns of a table.
-func (b *Book) CurrentNames(oid uint32, names []string) []string {
+func (b *Mappings) CurrentNames(oid uint32, names []string) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	cs, current := b.tables[oid].columns, slices.Clone(names)

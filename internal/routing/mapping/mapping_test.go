@@ -53,7 +53,7 @@ func (w *world) event(oid uint32, table, columns string, o outbox.Options) strin
 	builtin := func(oid uint32) (*format.Type, error) { return format.Builtin(oid), nil }
 	source, err := outbox.TableSource(rel, &format.Encoder{}, builtin)
 	w.must(err)
-	book := mapping.NewBook(w.stored)
+	book := mapping.NewMappings(w.stored)
 	source.FailRows = true
 	source.Mapping, err = book.Mapper(w, []string{"*.outbox", "c.outbox"})(rows)
 	w.must(err)
@@ -156,7 +156,7 @@ func TestOtherTablesTakeTheMapping(t *testing.T) {
 	if got := w.event(1, "a.outbox", first, outbox.Options{}); got != same {
 		t.Errorf("a row of the dropped table: %s", got)
 	}
-	w.stored.Outboxes = mapping.Adopt(w.stored, func(name string) uint32 { return map[string]uint32{"a.outbox": 4}[name] })
+	w.stored.Outboxes = mapping.AdoptMappings(w.stored, func(name string) uint32 { return map[string]uint32{"a.outbox": 4}[name] })
 	w.expect(4, "a.outbox", migrated, same)
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 )
 
-// NewBook returns the Book with the mappings in stored, which may be nil.
-func NewBook(stored *checkpoint.Bindings) *Book {
-	b := &Book{
+// NewMappings returns the Mappings with the mappings in stored, which may be nil.
+func NewMappings(stored *checkpoint.Bindings) *Mappings {
+	b := &Mappings{
 		tables: map[uint32]table{}, layouts: map[uint32]layout{}, notes: map[uint32][]string{},
 		namesakes: map[uint32][]Namesake{},
 	}
@@ -25,9 +25,9 @@ func NewBook(stored *checkpoint.Bindings) *Book {
 	return b
 }
 
-// Copy returns an independent Book with the same mappings. b may be nil.
-func (b *Book) Copy() *Book {
-	c := NewBook(nil)
+// Copy returns an independent Mappings with the same mappings. b may be nil.
+func (b *Mappings) Copy() *Mappings {
+	c := NewMappings(nil)
 	if b != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -38,7 +38,7 @@ func (b *Book) Copy() *Book {
 }
 
 // Bind returns bindings, or a copy with the mappings if they have changed since the last call.
-func (b *Book) Bind(bindings *checkpoint.Bindings) *checkpoint.Bindings {
+func (b *Mappings) Bind(bindings *checkpoint.Bindings) *checkpoint.Bindings {
 	if !b.changed.Load() {
 		return bindings
 	}
@@ -51,7 +51,7 @@ func (b *Book) Bind(bindings *checkpoint.Bindings) *checkpoint.Bindings {
 }
 
 // stored lists equal mappings once, because there may be thousands of tenants.
-func (b *Book) stored() (list []checkpoint.OutboxMapping) {
+func (b *Mappings) stored() (list []checkpoint.OutboxMapping) {
 	shared, dropped := map[string]map[uint32]string{}, 0
 	for _, oid := range slices.Backward(slices.Sorted(maps.Keys(b.tables))) {
 		if l, read := b.layouts[oid]; read && len(l) == 0 {
@@ -70,10 +70,10 @@ func (b *Book) stored() (list []checkpoint.OutboxMapping) {
 	return list
 }
 
-// Adopt returns the mappings for another cluster, where tables and columns have other numbers. oidOf returns 0 if that
-// cluster has no table of a name.
-func Adopt(stored *checkpoint.Bindings, oidOf func(name string) uint32) []checkpoint.OutboxMapping {
-	former, here := NewBook(stored).tables, NewBook(nil)
+// AdoptMappings returns the mappings for another cluster, where tables and columns have other numbers. oidOf returns 0
+// if that cluster has no table of a name.
+func AdoptMappings(stored *checkpoint.Bindings, oidOf func(name string) uint32) []checkpoint.OutboxMapping {
+	former, here := NewMappings(stored).tables, NewMappings(nil)
 	for _, oid := range slices.Sorted(maps.Keys(former)) { // the newest table of a name wins
 		t := table{former[oid].name, slices.Clone(former[oid].columns)}
 		for i := range t.columns {

@@ -10,7 +10,7 @@ import (
 
 // view implements extras.Mapping.
 type view struct {
-	book        *Book
+	book        *Mappings
 	rows        extras.OutboxRows
 	columns     columns
 	at          []int // for each column of rows, its index in columns, or -1

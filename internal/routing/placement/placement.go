@@ -19,9 +19,9 @@ import (
 	"github.com/walrelay/walrelay/internal/base/extras"
 )
 
-// Book holds the placements of a connector's topics. It is an extras.Placer. It does no I/O, and is safe for
+// Placements holds the placements of a connector's topics. It is an extras.Placer. It does no I/O, and is safe for
 // concurrent use.
-type Book struct {
+type Placements struct {
 	// TopicID, if not nil, returns the ID of a topic, or "".
 	TopicID func(topic string) string
 
@@ -37,11 +37,11 @@ type inTopic[T comparable] struct {
 	table T
 }
 
-// NewBook resumes from a checkpoint.
-func NewBook(cp checkpoint.Checkpoint) *Book { return &Book{from: cp} }
+// NewPlacements resumes from a checkpoint.
+func NewPlacements(cp checkpoint.Checkpoint) *Placements { return &Placements{from: cp} }
 
 // load is put off, because most routers for checks never need it.
-func (b *Book) load() {
+func (b *Placements) load() {
 	if b.byName != nil {
 		return
 	}
@@ -84,20 +84,20 @@ func ofMember(table string, m checkpoint.Member) checkpoint.Placement {
 
 func isStored(p checkpoint.Placement) bool { return len(p.By) > 0 || p.Inherited }
 
-func (b *Book) put(p checkpoint.Placement) {
+func (b *Placements) put(p checkpoint.Placement) {
 	name := inTopic[string]{p.Topic, p.Table}
 	b.changed = b.changed || isStored(p) || isStored(b.byName[name])
 	b.byName[name], b.names[inTopic[uint32]{p.Topic, p.OID}] = p, p.Table
 }
 
 // Find returns the placement of the earlier records under the table's name, or else under another name that it has had.
-func (b *Book) Find(t extras.Target) (p checkpoint.Placement, found bool) {
+func (b *Placements) Find(t extras.Target) (p checkpoint.Placement, found bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.find(t)
 }
 
-func (b *Book) find(t extras.Target) (p checkpoint.Placement, found bool) {
+func (b *Placements) find(t extras.Target) (p checkpoint.Placement, found bool) {
 	b.load()
 	if p, found = b.byName[inTopic[string]{t.Topic, t.Table}]; found {
 		return p, true
@@ -107,13 +107,13 @@ func (b *Book) find(t extras.Target) (p checkpoint.Placement, found bool) {
 	return p, found
 }
 
-// Setting returns p as the configuration would have it.
-func Setting(p checkpoint.Placement) extras.Table {
+// PlacementSetting returns p as the configuration would have it.
+func PlacementSetting(p checkpoint.Placement) extras.Table {
 	return extras.Table{PartitionBy: p.By, JavaPartitions: p.JavaPartitions}
 }
 
-// inKey returns Setting(p) with the names that its columns have in a key. ok is false if that is another key altogether.
-// No earlier record has such keys, so any placement will do for them.
+// inKey returns PlacementSetting(p) with the names that its columns have in a key. ok is false if that is another key
+// altogether. No earlier record has such keys, so any placement will do for them.
 func inKey(p checkpoint.Placement, key []string) (s extras.Table, ok bool) {
 	s.JavaPartitions = p.JavaPartitions
 	for _, name := range p.By {
@@ -132,7 +132,7 @@ func inKey(p checkpoint.Placement, key []string) (s extras.Table, ok bool) {
 func same(a, b extras.Table) bool { return a.Placement() == b.Placement() }
 
 // Place implements extras.Placer.
-func (b *Book) Place(t extras.Target, configured extras.Table) extras.Table {
+func (b *Placements) Place(t extras.Target, configured extras.Table) extras.Table {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if t.Key == nil { // a moment without a key must not make the topic forget
@@ -151,7 +151,7 @@ func (b *Book) Place(t extras.Target, configured extras.Table) extras.Table {
 }
 
 // adopt stores a configured placement, unless the Router refuses it for a column that is not in the key.
-func (b *Book) adopt(t extras.Target, configured extras.Table) {
+func (b *Placements) adopt(t extras.Target, configured extras.Table) {
 	for _, name := range configured.PartitionBy {
 		if !slices.Contains(t.Key, name) {
 			return
@@ -164,12 +164,12 @@ func (b *Book) adopt(t extras.Target, configured extras.Table) {
 }
 
 // Translate implements extras.Placer.
-func (b *Book) Translate(t extras.Target, configured extras.Table) extras.Table {
+func (b *Placements) Translate(t extras.Target, configured extras.Table) extras.Table {
 	if len(configured.PartitionBy) == 0 {
 		return configured
 	}
 	p, _ := b.Find(t)
-	if kept, fits := inKey(p, t.Key); fits && same(Setting(p), configured) {
+	if kept, fits := inKey(p, t.Key); fits && same(PlacementSetting(p), configured) {
 		return kept
 	}
 	return configured
@@ -177,13 +177,13 @@ func (b *Book) Translate(t extras.Target, configured extras.Table) extras.Table 
 
 // Check refuses a configuration that asks for other partitions than those of the table's keys in the topic. No read
 // could repair that, because their earlier records stay where they are.
-func (b *Book) Check(t extras.Target, configured extras.Table) error {
+func (b *Placements) Check(t extras.Target, configured extras.Table) error {
 	p, found := b.Find(t)
 	kept, fits := inKey(p, t.Key)
 	switch {
 	case !found, !fits:
 		return nil
-	case same(kept, configured), same(Setting(p), configured):
+	case same(kept, configured), same(PlacementSetting(p), configured):
 		return nil
 	case p.Inherited && len(configured.PartitionBy) == 0: // ALTER TABLE … RENAME TO a name that has only the topic
 		return nil
@@ -199,14 +199,14 @@ func (b *Book) Check(t extras.Target, configured extras.Table) error {
 }
 
 // Forget removes the placement of a table in a topic, under all its names.
-func (b *Book) Forget(t extras.Target) {
+func (b *Placements) Forget(t extras.Target) {
 	b.remove(func(p checkpoint.Placement) bool {
 		ofTable := p.Table == t.Table || p.OID == t.OID
 		return ofTable && p.Topic == t.Topic
 	})
 }
 
-func (b *Book) remove(selected func(checkpoint.Placement) bool) {
+func (b *Placements) remove(selected func(checkpoint.Placement) bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.load()
@@ -219,7 +219,7 @@ func (b *Book) remove(selected func(checkpoint.Placement) bool) {
 }
 
 // Bind returns bindings, which may be nil, or a copy of them with the current placements.
-func (b *Book) Bind(bindings *checkpoint.Bindings) *checkpoint.Bindings {
+func (b *Placements) Bind(bindings *checkpoint.Bindings) *checkpoint.Bindings {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.load(); !b.changed {

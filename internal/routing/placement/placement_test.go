@@ -14,7 +14,9 @@ func target(table string, oid uint32, key string) extras.Target {
 
 func by(columns string) extras.Table { return extras.Table{PartitionBy: strings.Fields(columns)} }
 
-func restart(b *Book) *Book { return NewBook(checkpoint.Checkpoint{Bindings: b.Bind(nil)}) }
+func restart(b *Placements) *Placements {
+	return NewPlacements(checkpoint.Checkpoint{Bindings: b.Bind(nil)})
+}
 
 func TestKeysStayWhereTheFirstRecordsPutThem(t *testing.T) {
 	first := target("a", 1, "tenant id")
@@ -36,7 +38,7 @@ func TestKeysStayWhereTheFirstRecordsPutThem(t *testing.T) {
 		"another key, which no record has": {target("a", 1, "id day"), "day", "day", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := NewBook(checkpoint.Checkpoint{})
+			b := NewPlacements(checkpoint.Checkpoint{})
 			b.Place(first, by("tenant"))
 			for range 2 {
 				b = restart(b)
@@ -52,7 +54,7 @@ func TestKeysStayWhereTheFirstRecordsPutThem(t *testing.T) {
 }
 
 func TestChangesFromBeforeARenameArePlacedLikeLaterOnes(t *testing.T) {
-	b := NewBook(checkpoint.Checkpoint{})
+	b := NewPlacements(checkpoint.Checkpoint{})
 	b.Place(target("b", 1, "org id"), by("org"))
 	if got := restart(b).Place(target("a", 1, "tenant id"), by("")); !same(got, by("tenant")) {
 		t.Error(got.Placement())
@@ -61,7 +63,7 @@ func TestChangesFromBeforeARenameArePlacedLikeLaterOnes(t *testing.T) {
 
 func TestAMemberStandsInForAMissingEntry(t *testing.T) {
 	for _, was := range []extras.Table{by(""), by("id tenant"), {PartitionBy: []string{"id"}, JavaPartitions: 5}} {
-		b := NewBook(checkpoint.Checkpoint{Members: map[string]checkpoint.Member{
+		b := NewPlacements(checkpoint.Checkpoint{Members: map[string]checkpoint.Member{
 			"a": {OID: 1, Topic: checkpoint.Topic{Name: "topic"}, Key: []string{"tenant", "id"}, Placement: was.Placement()},
 		}})
 		for range 2 { // the member of the old name is gone the second time
@@ -74,7 +76,7 @@ func TestAMemberStandsInForAMissingEntry(t *testing.T) {
 }
 
 func TestOnlyAChangeOfAPartitionByIsStored(t *testing.T) {
-	b := NewBook(checkpoint.Checkpoint{})
+	b := NewPlacements(checkpoint.Checkpoint{})
 	if b.Place(target("a", 1, "id"), by("")); b.Bind(nil) != nil {
 		t.Error("a table without partition-by is stored")
 	}
@@ -89,11 +91,11 @@ func TestOnlyAChangeOfAPartitionByIsStored(t *testing.T) {
 }
 
 func TestAPlacementEndsWithItsMember(t *testing.T) {
-	b := NewBook(checkpoint.Checkpoint{})
+	b := NewPlacements(checkpoint.Checkpoint{})
 	b.Place(target("a", 1, "tenant id"), by("tenant"))
 	b.Place(target("b", 2, "tenant code"), by("tenant"))
 	cp := checkpoint.Checkpoint{Bindings: b.Bind(nil), Members: map[string]checkpoint.Member{"b": {OID: 2}}}
-	if got := NewBook(cp).Bind(cp.Bindings).Placements; len(got) != 1 || got[0].Table != "b" {
+	if got := NewPlacements(cp).Bind(cp.Bindings).Placements; len(got) != 1 || got[0].Table != "b" {
 		t.Error(got)
 	}
 }

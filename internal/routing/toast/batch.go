@@ -66,7 +66,7 @@ type tableRead struct {
 }
 
 // planBatch returns the reads for the current change, which comes first, and for the coming changes that need one.
-func (t *Reader) planBatch(s *rowStatement, current *question) []*tableRead {
+func (t *ToastReader) planBatch(s *rowStatement, current *question) []*tableRead {
 	batch := []*tableRead{{statement: s, reads: []rowRead{{q: current, current: true}}}}
 	byStatement := map[*rowStatement]*tableRead{s: batch[0]}
 	rows, size, took := 1, t.window.bytes, s.rowTime
@@ -99,7 +99,7 @@ func (t *Reader) planBatch(s *rowStatement, current *question) []*tableRead {
 
 // readBatch answers the questions of a batch. It returns an error if the first gets no answer. Any other is asked again
 // when its change is the current one.
-func (t *Reader) readBatch(ctx context.Context, batch []*tableRead) error {
+func (t *ToastReader) readBatch(ctx context.Context, batch []*tableRead) error {
 	state, err := t.exchange(ctx, batch)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errBatch, err)
@@ -123,7 +123,7 @@ func (t *Reader) readBatch(ctx context.Context, batch []*tableRead) error {
 }
 
 // accept compares a row with its change.
-func (t *Reader) accept(r rowRead, state serverState) {
+func (t *ToastReader) accept(r rowRead, state serverState) {
 	q, a, s := r.q, r.answer, r.answer.statement
 	a.at, a.walEnd = time.Now(), state.walEnd
 	differs := func(i int) bool { return contradicts(q.row[i], a.row[i].Text) }

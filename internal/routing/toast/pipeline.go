@@ -71,7 +71,7 @@ func (s *serverState) scan(fields [][]byte) error {
 
 // exchange runs a batch in one round trip. Each table has a transaction of its own. So an error concerns one table, and
 // the batch cannot deadlock with a migration that locks several.
-func (t *Reader) exchange(ctx context.Context, batch []*tableRead) (before serverState, err error) {
+func (t *ToastReader) exchange(ctx context.Context, batch []*tableRead) (before serverState, err error) {
 	prepared := map[string]*pgconn.StatementDescription{}
 	for _, sql := range []string{settingsSQL, stateSQL, columnsSQL} {
 		if prepared[sql], err = t.conn.Prepare(ctx, sql, sql); err != nil { // only the first call asks the server

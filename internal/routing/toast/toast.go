@@ -35,8 +35,8 @@ const (
 
 var errNotVisible = errors.New("the transaction is not visible yet; it may be waiting for a synchronous standby")
 
-// Reader reads unchanged TOAST values from their tables. DESIGN.md has the argument.
-type Reader struct {
+// ToastReader reads unchanged TOAST values from their tables. DESIGN.md has the argument.
+type ToastReader struct {
 	// Remembers, if not nil, reports whether a coming change will probably need no read.
 	Remembers func(rel *replication.Relation, row replication.Tuple) bool
 
@@ -57,10 +57,10 @@ type Reader struct {
 	stoodAt    checkpoint.LSN // window.reached at that time
 }
 
-// NewReader returns a Reader for the changes of a stream. It uses l's connection.
-func NewReader(l *lookup.Lookup, stream *replication.Stream, log zerolog.Logger) *Reader {
+// NewToastReader returns a Reader for the changes of a stream. It uses l's connection.
+func NewToastReader(l *lookup.Lookup, stream *replication.Stream, log zerolog.Logger) *ToastReader {
 	base, conn := l.Session()
-	return &Reader{
+	return &ToastReader{
 		base: base, conn: conn, log: log, catchingUp: stream.CatchingUp, window: newWindow(stream.Previewer()),
 		statements: newRowStatements(conn), versions: newLaterVersions(),
 		paused: map[uint32]time.Time{}, wait: briefWait, batchTime: maxBatchTime,
@@ -69,7 +69,7 @@ func NewReader(l *lookup.Lookup, stream *replication.Stream, log zerolog.Logger)
 
 // Read implements router.ToastOptions.Read for the stream's current change. If the server refuses, the record names the
 // values as missing.
-func (t *Reader) Read(c *replication.Change, columns []int, moved bool) (replication.Tuple, error) {
+func (t *ToastReader) Read(c *replication.Change, columns []int, moved bool) (replication.Tuple, error) {
 	q, oid := t.window.current(c), c.Relation.OID
 	defer t.window.setAnswer(q, nil) // it has no size limit, and the next call may be days away
 	if c.Relation.Identity == replication.IdentityFull && !slices.Equal(q.shape.identity, c.Relation.PrimaryKey) {
@@ -110,7 +110,7 @@ func (t *Reader) Read(c *replication.Change, columns []int, moved bool) (replica
 
 // skipShape ends the lookups for the changes of a shape that are written by now, because each would fail like the last.
 // A later change has that shape only if the table has it again.
-func (t *Reader) skipShape(s *shape, cause error, failedBefore bool) error {
+func (t *ToastReader) skipShape(s *shape, cause error, failedBefore bool) error {
 	if !replication.HasCode(cause,
 		replication.CodeUndefinedColumn, replication.CodeUndefinedTable, replication.CodeInvalidSchemaName) {
 		if !failedBefore { // it may concern a single row
@@ -131,7 +131,7 @@ func (t *Reader) skipShape(s *shape, cause error, failedBefore bool) error {
 }
 
 // answer sets q.answer or q.superseded, unless an earlier batch has done so.
-func (t *Reader) answer(q *question, columns []int) error {
+func (t *ToastReader) answer(q *question, columns []int) error {
 	s := t.statements.find(q, columns)
 	if s != nil && q.answer != nil && q.answer.statement == s {
 		return nil
@@ -156,7 +156,7 @@ func (t *Reader) answer(q *question, columns []int) error {
 
 // readVisible reads a batch that begins with q, once queries see its transaction. The stream sends that earlier; see
 // replication.DDLPending.
-func (t *Reader) readVisible(ctx context.Context, s *rowStatement, q *question) error {
+func (t *ToastReader) readVisible(ctx context.Context, s *rowStatement, q *question) error {
 	start := time.Now()
 	for t.catchingUp() && t.window.stream.Await(start.Add(gatherTime)) {
 		t.window.extend()
@@ -171,7 +171,7 @@ func (t *Reader) readVisible(ctx context.Context, s *rowStatement, q *question) 
 }
 
 // judge returns the result of Read.
-func (t *Reader) judge(q *question, moved bool) replication.Tuple {
+func (t *ToastReader) judge(q *question, moved bool) replication.Tuple {
 	a := q.answer
 	switch {
 	case q.superseded:
@@ -192,7 +192,7 @@ func (t *Reader) judge(q *question, moved bool) replication.Tuple {
 
 // isLastChange reports whether the stream proves that nothing wrote the row between q's change and the read. Its xmin
 // cannot: the stream lacks the ids of savepoints, and no query tells them from those of later transactions.
-func (t *Reader) isLastChange(q *question) bool {
+func (t *ToastReader) isLastChange(q *question) bool {
 	a, w := q.answer, &t.window
 	if a.xmin < q.xid || a.xmin <= a.statement.altered { // ALTER TABLE … USING writes rows that are not in the stream
 		return false
@@ -205,7 +205,7 @@ func (t *Reader) isLastChange(q *question) bool {
 }
 
 // awaitStream extends the window to the WAL position of q's read, unless that takes too long, or can prove nothing.
-func (t *Reader) awaitStream(q *question) {
+func (t *ToastReader) awaitStream(q *question) {
 	a, w := q.answer, &t.window
 	deadline := a.at.Add(t.wait)
 	if w.reached > t.stoodAt && t.waitFailed.Before(a.at) && a.at.Sub(t.waitFailed) < longWaitPeriod {

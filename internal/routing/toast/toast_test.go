@@ -22,7 +22,7 @@ import (
 // toastBed looks up every value that a real stream lacks. Its tables t0, t1, … have the columns id, n and doc. A doc
 // repeats a word, at first the row's id.
 type toastBed struct {
-	*Reader
+	*ToastReader
 	t       *testing.T
 	pg      *harness.PG
 	stream  *replication.Stream
@@ -47,7 +47,7 @@ func newToastBed(t *testing.T, tables, rows int, more string, options ...harness
 	conn, o := b.connect(), replication.StreamOptions{Slot: b.pg.Name, Publications: []string{"p"}}
 	b.must(conn.QueryRow(t.Context(), "SELECT txid_current()").Scan(&o.Near))
 	b.must(b.stream.Start(t.Context(), o))
-	b.Reader = NewReader(lookup.New(t.Context(), conn), b.stream, zerolog.Nop())
+	b.ToastReader = NewToastReader(lookup.New(t.Context(), conn), b.stream, zerolog.Nop())
 	b.wait, b.window.stream = harness.DefaultTimeout, flushing{b.stream.Previewer(), b.pg}
 	b.batchTime = time.Hour
 	return b
@@ -219,7 +219,7 @@ func (s *advancing) Await(deadline time.Time) bool {
 func TestAProofWaitsLongerWhileTheStreamAdvancesButNotWithoutEnd(t *testing.T) {
 	for _, age := range []time.Duration{briefWait, time.Minute} {
 		stream, read := &advancing{}, time.Now().Add(-age)
-		r := &Reader{window: newWindow(stream), wait: briefWait}
+		r := &ToastReader{window: newWindow(stream), wait: briefWait}
 		r.awaitStream(&question{shape: &shape{rel: &replication.Relation{}}, offset: 1, answer: &answer{at: read, walEnd: 2}})
 		first, second := stream.deadlines[0].Sub(read), stream.deadlines[1].Sub(read)
 		if first != briefWait || second < min(age+backlogPause, backlogWait) || second > backlogWait {

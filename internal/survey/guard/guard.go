@@ -125,7 +125,7 @@ func (g Guard) allTriggers() []trigger {
 		"{generated columns}", generated,
 		"{rejection}", rejection,
 	).Replace
-	fill := func(template string) string { return wrap.SQL(replace(template)) }
+	fill := func(template string) string { return wrap.WrapSQL(replace(template)) }
 	return []trigger{
 		{g.Publication + "_guard", "ddl_command_end", "VOLATILE", fill(guardTemplate)},
 		{name("_drops"), "sql_drop", "STABLE", fill(dropsTemplate)},

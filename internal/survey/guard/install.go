@@ -45,7 +45,7 @@ ALTER EVENT TRIGGER %[1]s ENABLE ALWAYS;
 CREATE FUNCTION %[1]s RETURNS %[4]s
   LANGUAGE plpgsql %[2]s SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms'
   SET jit = off SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS %[3]s;
-`, t.function(), t.volatility, quoting.SQLBody(t.body), result) + wrap.SQL(then)
+`, t.function(), t.volatility, quoting.SQLBody(t.body), result) + wrap.WrapSQL(then)
 	}
 	return quoting.SQLDo(fmt.Sprintf(installBlock, sql, strings.Join(append(more, ""), ";\n")))
 }

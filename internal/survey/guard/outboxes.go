@@ -36,7 +36,7 @@ func Publishes(ctx context.Context, conn *replication.Conn, publication, pattern
 	err = conn.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM pg_catalog.pg_event_trigger e JOIN pg_catalog.pg_proc f ON f.oid = e.evtfoid
                 WHERE e.evtname = $1::text::name AND e.evtenabled = 'A' AND strpos(f.prosrc, $2) > 0)`,
-		name, quoting.SQLString(publisher.Pattern([]string{pattern}, false))).Scan(&does)
+		name, quoting.SQLString(publisher.PublisherPattern([]string{pattern}, false))).Scan(&does)
 	if err != nil {
 		return false, fmt.Errorf("look for event trigger %s: %w", name, err)
 	}
@@ -102,7 +102,7 @@ func (g Guard) entriesSQL() string {
 			marks = quoting.SQLString(o.Mark)
 		}
 		rows = append(rows, fmt.Sprintf("(%d, %t, %s, %t, %s, ARRAY[%s])", rank, !glob.IsPattern(o.Table),
-			quoting.SQLString(publisher.Pattern([]string{table}, false)), o.Reads, quoting.SQLString(o.After), marks))
+			quoting.SQLString(publisher.PublisherPattern([]string{table}, false)), o.Reads, quoting.SQLString(o.After), marks))
 	}
 	return strings.Join(rows, ", ")
 }

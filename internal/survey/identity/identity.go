@@ -29,8 +29,8 @@ const (
 	retryAfter = 30 * time.Second
 )
 
-// Setter keeps the replica identities of captured tables as configured. It is not safe for concurrent use.
-type Setter struct {
+// IdentitySetter keeps the replica identities of captured tables as configured. It is not safe for concurrent use.
+type IdentitySetter struct {
 	// Identities maps schema.table, or a pattern, to full, default or index NAME.
 	Identities map[string]string
 	Captured   func(schema, table string) bool
@@ -39,16 +39,16 @@ type Setter struct {
 	// Existing is the connector's publication, if somebody else manages it.
 	Existing string
 
-	failed map[string]failure // by statement
+	failed map[string]identityFailure // by statement
 }
 
-type failure struct {
+type identityFailure struct {
 	warning string
 	at      time.Time
 }
 
-// Change is a table that does not have its configured identity.
-type Change struct {
+// IdentityChange is a table that does not have its configured identity.
+type IdentityChange struct {
 	Table  string
 	Root   uint32 // the table itself, unless it is a partition
 	SQL    string
@@ -57,16 +57,17 @@ type Change struct {
 	Obstacle string
 	// ForOwner is SQL with its trial, if the only obstacle is that the role does not own the table.
 	ForOwner string
-	// BreaksWrites means that the identity has failed its Trial. SQL is empty then.
+	// BreaksWrites means that the identity has failed its IdentityTrial. SQL is empty then.
 	BreaksWrites bool
 
 	columns []string // of the new identity; nil for FULL
-	// trial follows SQL in its transaction. It lets PostgreSQL repeat the Trial, because the catalog may have changed.
+	// trial follows SQL in its transaction. It lets PostgreSQL repeat the IdentityTrial, because the catalog may have
+	// changed.
 	trial string
 }
 
 // Warning describes a change that has an obstacle.
-func (c Change) Warning() string {
+func (c IdentityChange) Warning() string {
 	return fmt.Sprintf("cannot apply source.replica-identity to %s: %s", c.Table, c.Obstacle)
 }
 
@@ -107,11 +108,11 @@ type index struct {
 }
 
 // Due returns the changes that Apply would try.
-func (s *Setter) Due(ctx context.Context, conn *replication.Conn) (changes []Change, err error) {
+func (s *IdentitySetter) Due(ctx context.Context, conn *replication.Conn) (changes []IdentityChange, err error) {
 	if len(s.Identities) == 0 {
 		return nil, nil
 	}
-	tables, err := relist.Collect(ctx, conn, func(row pgx.CollectableRow) (t table, err error) {
+	tables, err := relist.Relist(ctx, conn, func(row pgx.CollectableRow) (t table, err error) {
 		err = row.Scan(&t.schema, &t.name, &t.root, &t.rootSchema, &t.rootName, &t.identity, &t.owned, &t.column, &t.indexes)
 		return t, err
 	}, tablesSQL)
@@ -121,7 +122,7 @@ func (s *Setter) Due(ctx context.Context, conn *replication.Conn) (changes []Cha
 	slices.SortFunc(tables, func(a, b table) int {
 		return cmp.Or(cmp.Compare(a.schema, b.schema), cmp.Compare(a.name, b.name))
 	})
-	var ofRoots []Change // they follow those of partitions
+	var ofRoots []IdentityChange // they follow those of partitions
 	for _, t := range tables {
 		switch c, due := t.change(s.wanted(t)); {
 		case !due:
@@ -135,18 +136,18 @@ func (s *Setter) Due(ctx context.Context, conn *replication.Conn) (changes []Cha
 }
 
 // try takes the SQL from the changes that would make writes fail.
-func (s *Setter) try(ctx context.Context, conn *replication.Conn, changes []Change) ([]Change, error) {
+func (s *IdentitySetter) try(ctx context.Context, conn *replication.Conn, changes []IdentityChange) ([]IdentityChange, error) {
 	var roots []uint32
 	for _, c := range changes {
 		roots = append(roots, c.Root)
 	}
-	trial, err := ReadTrial(ctx, conn, roots, s.Existing)
+	trial, err := ReadIdentityTrial(ctx, conn, roots, s.Existing)
 	if err != nil {
 		return nil, err
 	}
 	for i, c := range changes {
 		if why := trial.Obstacle(c.Root, c.columns); why != "" && c.SQL != "" {
-			changes[i] = Change{Table: c.Table, Root: c.Root, BreaksWrites: true, Obstacle: "UPDATE and DELETE would " +
+			changes[i] = IdentityChange{Table: c.Table, Root: c.Root, BreaksWrites: true, Obstacle: "UPDATE and DELETE would " +
 				"fail, because " + why + "; give the table an entry with the identity that it has"}
 		}
 	}
@@ -154,7 +155,7 @@ func (s *Setter) try(ctx context.Context, conn *replication.Conn, changes []Chan
 }
 
 // wanted returns the configured identity of a table, or "". For a partition, the entry of its root comes first.
-func (s *Setter) wanted(t table) (identity string, byName bool) {
+func (s *IdentitySetter) wanted(t table) (identity string, byName bool) {
 	if !s.Captured(t.rootSchema, t.rootName) && !s.Captured(t.schema, t.name) {
 		return "", false
 	}
@@ -166,8 +167,8 @@ func (s *Setter) wanted(t table) (identity string, byName bool) {
 	return "", false
 }
 
-func (t table) change(wanted string, byName bool) (c Change, due bool) {
-	c = Change{Table: t.schema + "." + t.name, Root: t.root}
+func (t table) change(wanted string, byName bool) (c IdentityChange, due bool) {
+	c = IdentityChange{Table: t.schema + "." + t.name, Root: t.root}
 	clause := strings.ToUpper(wanted)
 	switch name, isIndex := strings.CutPrefix(wanted, "index "); {
 	case wanted == "", !isIndex && t.identity == wanted[:1]:
@@ -211,16 +212,16 @@ func (t table) change(wanted string, byName bool) (c Change, due bool) {
 }
 
 // Retries reports whether a statement of the last Apply has failed, and will be tried again.
-func (s *Setter) Retries() bool { return len(s.failed) > 0 }
+func (s *IdentitySetter) Retries() bool { return len(s.failed) > 0 }
 
 // Apply alters the tables that conn shows with another identity, and returns a warning for each that remains. If
 // budget is not 0, it starts no statement after that time, and the next call continues.
-func (s *Setter) Apply(
+func (s *IdentitySetter) Apply(
 	ctx context.Context, conn *replication.Conn, budget time.Duration,
 ) (warnings []string, err error) {
 	changes, err := s.Due(ctx, conn)
 	var primary *replication.Conn
-	began, failed := time.Now(), map[string]failure{}
+	began, failed := time.Now(), map[string]identityFailure{}
 	for _, c := range changes {
 		switch last := s.failed[c.SQL]; {
 		case c.Obstacle != "":
@@ -244,7 +245,7 @@ func (s *Setter) Apply(
 			continue
 		}
 		c.Obstacle = problem.Error() + "; retrying"
-		failed[c.SQL] = failure{c.Warning(), time.Now()}
+		failed[c.SQL] = identityFailure{c.Warning(), time.Now()}
 		if primary == nil {
 			break
 		}

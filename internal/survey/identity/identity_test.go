@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-func connect(t *testing.T) (conn *replication.Conn, exec func(string)) {
+func connectForIdentities(t *testing.T) (conn *replication.Conn, exec func(string)) {
 	conn, err := replication.Connect(t.Context(), harness.Postgres(t).DSN(), "test")
 	if err != nil {
 		t.Fatal(err)
@@ -27,8 +27,8 @@ func connect(t *testing.T) (conn *replication.Conn, exec func(string)) {
 	}
 }
 
-func due(t *testing.T, conn *replication.Conn, identities map[string]string) []Change {
-	s := Setter{Identities: identities, Captured: func(_, _ string) bool { return true }}
+func due(t *testing.T, conn *replication.Conn, identities map[string]string) []IdentityChange {
+	s := IdentitySetter{Identities: identities, Captured: func(_, _ string) bool { return true }}
 	changes, err := s.Due(t.Context(), conn)
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func due(t *testing.T, conn *replication.Conn, identities map[string]string) []C
 
 // PostgreSQL is the judge. The partition has other column numbers than its table.
 func TestAChangeHasSQLExactlyIfWritesKeepWorking(t *testing.T) {
-	conn, exec := connect(t)
+	conn, exec := connectForIdentities(t)
 	exec(`CREATE TABLE t (id int PRIMARY KEY, u int NOT NULL, v int) PARTITION BY LIST (id);
 		CREATE TABLE leaf (v int, u int NOT NULL, id int NOT NULL);
 		CREATE UNIQUE INDEX t_u ON t (id, u) INCLUDE (v); CREATE UNIQUE INDEX leaf_u ON leaf (id, u) INCLUDE (v);
@@ -72,7 +72,7 @@ func TestAChangeHasSQLExactlyIfWritesKeepWorking(t *testing.T) {
 }
 
 func TestOnlyANameReplacesAnIdentityIndex(t *testing.T) {
-	conn, exec := connect(t)
+	conn, exec := connectForIdentities(t)
 	exec(`CREATE TABLE "a: b" (n int NOT NULL CONSTRAINT "#i" UNIQUE); ALTER TABLE "a: b" REPLICA IDENTITY USING INDEX "#i"`)
 	if c := due(t, conn, map[string]string{"public.a: b": "full"})[0]; c.Obstacle != "" {
 		t.Errorf("by name: %+v", c)

@@ -11,10 +11,10 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// Trial tells whether UPDATE and DELETE work on a published table under a replica identity. PostgreSQL accepts any
-// identity, and applies its rules only to the next write (CheckCmdReplicaIdentity). Trial applies them to the catalog,
-// so it needs neither a lock nor a right. What holds for one partition counts for its whole table.
-type Trial map[uint32][]demand
+// IdentityTrial tells whether UPDATE and DELETE work on a published table under a replica identity. PostgreSQL accepts
+// any identity, and applies its rules only to the next write (CheckCmdReplicaIdentity). Trial applies them to the
+// catalog, so it needs neither a lock nor a right. What holds for one partition counts for its whole table.
+type IdentityTrial map[uint32][]demand
 
 // demand is what one publication requires of a table's identity. Each list has the names of columns.
 type demand struct {
@@ -42,9 +42,9 @@ SELECT t.oid, coalesce(p.pubname::text, ''),
   JOIN pg_catalog.pg_attribute a ON a.attrelid = coalesce(r.prrelid, t.oid) AND a.attnum > 0 AND NOT a.attisdropped
  GROUP BY 1, 2, r.oid ORDER BY 1, 2, r.oid`
 
-// ReadTrial reads what all publications require of these tables. joins, if not empty, is a publication that counts
-// even if it does not have the tables yet.
-func ReadTrial(ctx context.Context, conn *replication.Conn, tables []uint32, joins string) (Trial, error) {
+// ReadIdentityTrial reads what all publications require of these tables. joins, if not empty, is a publication that
+// counts even if it does not have the tables yet.
+func ReadIdentityTrial(ctx context.Context, conn *replication.Conn, tables []uint32, joins string) (IdentityTrial, error) {
 	if len(tables) == 0 || replication.ServerMajor(conn.PgConn()) < 15 { // it has no such rules
 		return nil, nil
 	}
@@ -52,7 +52,7 @@ func ReadTrial(ctx context.Context, conn *replication.Conn, tables []uint32, joi
 	if err != nil {
 		return nil, fmt.Errorf("read what publications require of replica identities: %w", err)
 	}
-	trial := Trial{}
+	trial := IdentityTrial{}
 	for _, d := range demands {
 		trial[d.Table] = append(trial[d.Table], d)
 	}
@@ -60,7 +60,7 @@ func ReadTrial(ctx context.Context, conn *replication.Conn, tables []uint32, joi
 }
 
 // Obstacle returns why writes would fail if the table's identity had these columns, or "". nil stands for FULL.
-func (t Trial) Obstacle(table uint32, columns []string) string {
+func (t IdentityTrial) Obstacle(table uint32, columns []string) string {
 	full := columns == nil
 	has := func(column string) bool { return full || slices.Contains(columns, column) }
 	lacks := func(column string) bool { return !has(column) }
@@ -83,7 +83,7 @@ func (t Trial) Obstacle(table uint32, columns []string) string {
 }
 
 // NotFull returns a sentence that says why the table cannot have the identity FULL, or "" if it can.
-func (t Trial) NotFull(table uint32) string {
+func (t IdentityTrial) NotFull(table uint32) string {
 	if why := t.Obstacle(table, nil); why != "" {
 		return "with the replica identity FULL, UPDATE and DELETE fail on the published table, because " + why
 	}

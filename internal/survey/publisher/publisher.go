@@ -21,15 +21,15 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-const schema = "walrelay_admin"
+const publisherSchema = "walrelay_admin"
 
-// Name returns the quoted name of the function for a publication.
-func Name(publication string) string { return quoting.SQLName(schema, publication) }
+// PublisherName returns the quoted name of the function for a publication.
+func PublisherName(publication string) string { return quoting.SQLName(publisherSchema, publication) }
 
-// InstalledSQL returns a query for the columns owner and pattern of the function, if the role may call it. The
+// PublisherInstalledSQL returns a query for the columns owner and pattern of the function, if the role may call it. The
 // arguments are SQL expressions. Anybody may have created a function of that name, so it counts only if the owners of
 // function and schema have the rights of the role, or of its group, anyway.
-func InstalledSQL(publication, role string) string {
+func PublisherInstalledSQL(publication, role string) string {
 	return fmt.Sprintf(`
 SELECT f.proowner AS owner, pg_catalog.obj_description(f.oid, 'pg_proc') AS pattern
   FROM pg_catalog.pg_proc f JOIN pg_catalog.pg_namespace s ON s.oid = f.pronamespace,
@@ -38,12 +38,12 @@ SELECT f.proowner AS owner, pg_catalog.obj_description(f.oid, 'pg_proc') AS patt
    AND pg_catalog.has_schema_privilege(%[3]s, s.oid, 'USAGE')
    AND pg_catalog.has_function_privilege(%[3]s, f.oid, 'EXECUTE')
    AND pg_catalog.pg_has_role(f.proowner, g.name, 'USAGE') AND pg_catalog.pg_has_role(s.nspowner, g.name, 'USAGE')`,
-		schema, publication, role, catalogsql.Grantee(role))
+		publisherSchema, publication, role, catalogsql.Grantee(role))
 }
 
-// AcceptsSQL returns the condition that a pattern matches the table c. A schema with a dot in its name could
+// PublisherAcceptsSQL returns the condition that a pattern matches the table c. A schema with a dot in its name could
 // pass for another, and a partition may belong to an excluded table.
-func AcceptsSQL(pattern string) string {
+func PublisherAcceptsSQL(pattern string) string {
 	return `NOT c.relispartition AND EXISTS (
   SELECT FROM pg_catalog.pg_class a JOIN pg_catalog.pg_namespace s ON s.oid = a.relnamespace
    WHERE a.oid = ANY (ARRAY(` + catalogsql.SelfAndAncestors("c.oid") + `))
@@ -56,9 +56,9 @@ const withChildren = "(?#children)"
 
 var globPart = regexp.MustCompile(`(?s)\\?.`)
 
-// Pattern converts source.tables to a regular expression of PostgreSQL for schema.table. follow is
+// PublisherPattern converts source.tables to a regular expression of PostgreSQL for schema.table. follow is
 // source.children: follow.
-func Pattern(tables []string, follow bool) string {
+func PublisherPattern(tables []string, follow bool) string {
 	convert := func(glob, char string) string {
 		return globPart.ReplaceAllStringFunc(glob, func(part string) string {
 			switch part {
@@ -109,20 +109,21 @@ BEGIN
 END
 `
 
-// Describe returns what an administrator must know before installing the function.
-func Describe(publication string) string {
+// DescribePublisher returns what an administrator must know before installing the function.
+func DescribePublisher(publication string) string {
 	return `What the function does: it publishes a table that source.tables selects, and lets walrelay's role read it.
 As whom it runs: as you, who run this script (SECURITY DEFINER). Only walrelay's role gets the right to call it.
 How to remove it:
-  DROP FUNCTION IF EXISTS ` + Name(publication) + "(oid, boolean);"
+  DROP FUNCTION IF EXISTS ` + PublisherName(publication) + "(oid, boolean);"
 }
 
-// CreateSQL returns the transaction that creates or replaces the function. accepts comes from Pattern.
-func CreateSQL(publication, role, accepts string) string {
+// CreatePublisherSQL returns the transaction that creates or replaces the function. accepts comes from
+// PublisherPattern.
+func CreatePublisherSQL(publication, role, accepts string) string {
 	text, pattern := quoting.SQLString, quoting.SQLString(accepts)
 	code := fmt.Sprintf(body, text(role), text(publication+replication.InsertSuffix), text(publication),
-		AcceptsSQL(pattern))
-	return wrap.SQL(fmt.Sprintf(`BEGIN;
+		PublisherAcceptsSQL(pattern))
+	return wrap.WrapSQL(fmt.Sprintf(`BEGIN;
 CREATE SCHEMA IF NOT EXISTS %[1]s;
 GRANT USAGE ON SCHEMA %[1]s TO %[3]s;
 DROP FUNCTION IF EXISTS %[2]s;
@@ -131,6 +132,6 @@ CREATE FUNCTION %[2]s RETURNS void
 COMMENT ON FUNCTION %[2]s IS %[5]s;
 REVOKE ALL ON FUNCTION %[2]s FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION %[2]s TO %[3]s;
-COMMIT`, schema, Name(publication)+"(relation oid, inserts_only boolean)", quoting.SQLName(role),
+COMMIT`, publisherSchema, PublisherName(publication)+"(relation oid, inserts_only boolean)", quoting.SQLName(role),
 		quoting.SQLBody(code), pattern))
 }

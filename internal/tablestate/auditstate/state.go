@@ -10,8 +10,8 @@ import (
 	"github.com/walrelay/walrelay/internal/fold"
 )
 
-// State is the content of checkpoint.Member.Audit. It holds no decision to send a record.
-type State struct {
+// AuditState is the content of checkpoint.Member.Audit. It holds no decision to send a record.
+type AuditState struct {
 	// Equal is the time up to which no difference was found; zero for never.
 	Equal time.Time `json:"equal,omitzero"`
 	// Differed is when the last differences were found. It is the same as Equal if that comparison was incomplete.
@@ -38,22 +38,22 @@ type State struct {
 	// Reloaded means that the kept rows may be former rows of a partition that is still in the table.
 	Reloaded bool `json:"reloaded,omitempty"`
 
-	Round  Round  `json:"round,omitzero"`
-	Events Events `json:"events,omitzero"`
-	Floor  Floor  `json:"floor,omitzero"`
+	Round  AuditRound  `json:"round,omitzero"`
+	Events AuditEvents `json:"events,omitzero"`
+	Floor  AuditFloor  `json:"floor,omitzero"`
 }
 
 // LastProof is Proved, which formats before 1.11 lack.
-func (s State) LastProof() time.Time {
+func (s AuditState) LastProof() time.Time {
 	if s.Equal.After(s.Differed) {
 		return s.Equal
 	}
 	return s.Proved
 }
 
-// Floor tells new rows from those whose records may have expired. A transaction with XID or a higher one has its
+// AuditFloor tells new rows from those whose records may have expired. A transaction with XID or a higher one has its
 // records at Offsets or later.
-type Floor struct {
+type AuditFloor struct {
 	XID     checkpoint.XID `json:"xid"`
 	Offsets fold.Offsets   `json:"offsets"`
 	// File and TopicID are those of the table's member at that time.
@@ -62,7 +62,7 @@ type Floor struct {
 }
 
 // Retained reports whether a topic that begins at start still has all records after the floor.
-func (f Floor) Retained(start fold.Offsets) bool {
+func (f AuditFloor) Retained(start fold.Offsets) bool {
 	for partition, offset := range start {
 		if offset > f.Offsets[partition] {
 			return false
@@ -71,11 +71,11 @@ func (f Floor) Retained(start fold.Offsets) bool {
 	return f.XID != 0
 }
 
-// Slots is the number of parts into which the keys of a table can be divided.
-const Slots = 16
+// AuditSlots is the number of parts into which the keys of a table can be divided.
+const AuditSlots = 16
 
-// Round is a comparison that restarts have split. Keys belong to Slots, by the low bits of their CRC-32C.
-type Round struct {
+// AuditRound is a comparison that restarts have split. Keys belong to AuditSlots, by the low bits of their CRC-32C.
+type AuditRound struct {
 	Began time.Time `json:"began,omitzero"`
 	Done  int       `json:"done,omitempty"`  // slots
 	Width int       `json:"width,omitempty"` // slots that are compared at once; 0 for all
@@ -83,47 +83,47 @@ type Round struct {
 	Differs bool `json:"differs,omitempty"`
 }
 
-// Events is how far the events of an outbox table are compared.
-type Events struct {
+// AuditEvents is how far the events of an outbox table are compared.
+type AuditEvents struct {
 	// Rows before Floor are compared. Next replaces it once the transactions that were running then have ended.
-	Floor Mark `json:"floor,omitzero"`
-	Next  Mark `json:"next,omitzero"`
+	Floor AuditMark `json:"floor,omitzero"`
+	Next  AuditMark `json:"next,omitzero"`
 	// All rows are compared again once Floor has passed Full.
 	Full time.Time `json:"full,omitzero"`
 }
 
-// Mark is a moment in the life of an outbox table. Later rows have XID or a higher one.
-type Mark struct {
+// AuditMark is a moment in the life of an outbox table. Later rows have XID or a higher one.
+type AuditMark struct {
 	At  time.Time      `json:"at"`
 	XID checkpoint.XID `json:"xid"`
 	// Serial is the last key, if keys come from a sequence and are not hidden.
 	Serial string `json:"serial,omitempty"`
 }
 
-// ParseState reads checkpoint.Member.Audit.
-func ParseState(text string) (s State, err error) {
+// ParseAuditState reads checkpoint.Member.Audit.
+func ParseAuditState(text string) (s AuditState, err error) {
 	if text != "" {
 		if err := json.Unmarshal([]byte(text), &s); err != nil {
-			return State{}, fmt.Errorf("read the audit's progress from the checkpoint: %w", err)
+			return AuditState{}, fmt.Errorf("read the audit's progress from the checkpoint: %w", err)
 		}
 	}
 	return s, nil
 }
 
 // Encode returns the text for checkpoint.Member.Audit.
-func (s State) Encode() (string, error) {
+func (s AuditState) Encode() (string, error) {
 	text, err := json.Marshal(s)
 	return string(text), err
 }
 
-// Decisions returns the part of checkpoint.Member.Audit that an operator has decided. It is about the topic, so it
+// AuditDecisions returns the part of checkpoint.Member.Audit that an operator has decided. It is about the topic, so it
 // also holds for another table with the same name.
-func Decisions(text string) string {
-	s, err := ParseState(text)
+func AuditDecisions(text string) string {
+	s, err := ParseAuditState(text)
 	if err == nil && s.Kept.IsZero() && s.Accepted.IsZero() {
 		return ""
 	}
-	decided, encodeErr := State{Kept: s.Kept, Accepted: s.Accepted, Reloaded: s.Reloaded}.Encode()
+	decided, encodeErr := AuditState{Kept: s.Kept, Accepted: s.Accepted, Reloaded: s.Reloaded}.Encode()
 	if err != nil || encodeErr != nil {
 		return text // whoever reads it reports the error
 	}

@@ -30,7 +30,7 @@ type Rows struct {
 func (r Rows) SQL() string {
 	listed := "false"
 	if len(r.Keys) > 0 {
-		listed = sqlcond.Among(r.Key, r.Keys)
+		listed = sqlcond.AmongKeys(r.Key, r.Keys)
 	}
 	if r.Lead == "" {
 		return "(" + listed + ")"

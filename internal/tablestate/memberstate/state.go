@@ -10,38 +10,38 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 )
 
-// State is whether a table is captured under a member's name.
-type State uint8
+// MemberState is whether a table is captured under a member's name.
+type MemberState uint8
 
 const (
-	// Named means that the table is captured, but no catalog poll has a proof for it yet. The zero Member is Named too,
-	// so a caller that looks up a name must check that it has a member.
-	Named State = iota
-	// Proven means that a poll has found the table published, and none has found it gone since.
-	Proven
-	// Left means that the table is dropped, renamed, unpublished or set aside, or must be read after checkpoint set.
-	Left
-	// Awaited means that an outbox table was set aside before it was ever published. It has left at no LSN.
-	Awaited
+	// MemberNamed means that the table is captured, but no catalog poll has a proof for it yet. The zero Member is
+	// MemberNamed too, so a caller that looks up a name must check that it has a member.
+	MemberNamed MemberState = iota
+	// MemberProven means that a poll has found the table published, and none has found it gone since.
+	MemberProven
+	// MemberLeft means that the table is dropped, renamed, unpublished or set aside, or must be read after checkpoint set.
+	MemberLeft
+	// MemberAwaited means that an outbox table was set aside before it was ever published. It has left at no LSN.
+	MemberAwaited
 )
 
-// Of returns the state of a member.
-func Of(m checkpoint.Member) State {
+// StateOf returns the state of a member.
+func StateOf(m checkpoint.Member) MemberState {
 	switch {
 	case m.Left == nil && m.Entries == nil:
-		return Named
+		return MemberNamed
 	case m.Left == nil:
-		return Proven
+		return MemberProven
 	case m.Left.LSN == 0 && !m.Left.At.IsZero():
-		return Awaited
+		return MemberAwaited
 	}
-	return Left
+	return MemberLeft
 }
 
-// IsCaptured reports whether a member is Named or Proven.
+// IsCaptured reports whether a member is MemberNamed or MemberProven.
 func IsCaptured(m checkpoint.Member) bool { return m.Left == nil }
 
-// HasLeft reports whether a member is Left or Awaited. Member.Left then has the time.
+// HasLeft reports whether a member is MemberLeft or MemberAwaited. Member.Left then has the time.
 func HasLeft(m checkpoint.Member) bool { return m.Left != nil }
 
 // HasNoKey reports whether a catalog poll has found no key for a member.

@@ -12,17 +12,17 @@ func TestTheStateFollowsFromTheFields(t *testing.T) {
 	entries, at := []checkpoint.Entry{{Sends: "iudt"}}, time.Unix(1, 0)
 	for name, c := range map[string]struct {
 		m        member
-		want     State
+		want     MemberState
 		captured bool
 	}{
-		"no member":       {member{}, Named, true},
-		"only streamed":   {member{OID: 1}, Named, true},
-		"polled":          {member{OID: 1, Entries: entries}, Proven, true},
-		"found gone":      {member{OID: 1, Entries: entries, Left: &checkpoint.CatalogPoll{LSN: 5, At: at}}, Left, false},
-		"adopted":         {member{OID: 1, Left: &checkpoint.CatalogPoll{}}, Left, false},
-		"never published": {member{OID: 1, Left: &checkpoint.CatalogPoll{At: at}}, Awaited, false},
+		"no member":       {member{}, MemberNamed, true},
+		"only streamed":   {member{OID: 1}, MemberNamed, true},
+		"polled":          {member{OID: 1, Entries: entries}, MemberProven, true},
+		"found gone":      {member{OID: 1, Entries: entries, Left: &checkpoint.CatalogPoll{LSN: 5, At: at}}, MemberLeft, false},
+		"adopted":         {member{OID: 1, Left: &checkpoint.CatalogPoll{}}, MemberLeft, false},
+		"never published": {member{OID: 1, Left: &checkpoint.CatalogPoll{At: at}}, MemberAwaited, false},
 	} {
-		if got := Of(c.m); got != c.want {
+		if got := StateOf(c.m); got != c.want {
 			t.Errorf("%s: state %d, want %d", name, got, c.want)
 		}
 		if IsCaptured(c.m) != c.captured || HasLeft(c.m) == c.captured {

@@ -10,23 +10,23 @@ import (
 func CauseOf(why stale.Subject) stale.Cause {
 	switch why {
 	case stale.WhyReplaced:
-		return Replaced
+		return CauseReplaced
 	case stale.WhyNewKey, stale.WhySharedKey, stale.WhyKeyAltered:
-		return Key
+		return CauseKey
 	case stale.WhyRewritten, stale.WhyColumnReused, stale.WhyEnumRenamed, stale.WhyNewType, stale.WhyUnpolledColumn:
-		return Rewrite
+		return CauseRewrite
 	case stale.WhyValueLacking, stale.WhyValueAdded, stale.WhyColumnRules, stale.WhyColumnExcluded:
-		return Rewrite
+		return CauseRewrite
 	case stale.WhyNewName:
-		return Topic
+		return CauseTopic
 	}
-	return Gap
+	return CauseGap
 }
 
-// Weight chooses among the causes of one table's needs. The heaviest becomes that of the repair.
-func Weight(cause stale.Cause) int {
+// CauseWeight chooses among the causes of one table's needs. The heaviest becomes that of the repair.
+func CauseWeight(cause stale.Cause) int {
 	const others = ""
-	order := []stale.Cause{stale.Unaccounted, stale.InDoubt, Compacted, others, Gap, Rewrite, Topic, Key, Replaced}
+	order := []stale.Cause{stale.Unaccounted, stale.InDoubt, CauseCompacted, others, CauseGap, CauseRewrite, CauseTopic, CauseKey, CauseReplaced}
 	if i := slices.Index(order, cause); i >= 0 {
 		return i
 	}

@@ -9,32 +9,32 @@ import (
 
 // The causes of a repair. They are the values of the header repair and of the metric label reason.
 const (
-	Gap       = "gap"       // the stream lacks changes
-	Replaced  = "replaced"  // another table has the name
-	Key       = "key"       // the records have other keys
-	Rewrite   = "rewrite"   // DDL has changed values
-	Topic     = "topic"     // the topic is new, or has records from before the first snapshot
-	Truncate  = "truncate"  // a truncate may not be sent
-	Request   = "request"   // by an operator
-	Partition = "partition" // rows have left with their partition, and source.dropped-partitions deletes them
-	Compacted = "compacted" // the topic has become compacted
+	CauseGap       = "gap"       // the stream lacks changes
+	CauseReplaced  = "replaced"  // another table has the name
+	CauseKey       = "key"       // the records have other keys
+	CauseRewrite   = "rewrite"   // DDL has changed values
+	CauseTopic     = "topic"     // the topic is new, or has records from before the first snapshot
+	CauseTruncate  = "truncate"  // a truncate may not be sent
+	CauseRequest   = "request"   // by an operator
+	CausePartition = "partition" // rows have left with their partition, and source.dropped-partitions deletes them
+	CauseCompacted = "compacted" // the topic has become compacted
 )
 
 // Causes returns all causes of a repair.
 func Causes() []string {
-	return []string{Gap, Replaced, Key, Rewrite, Topic, Truncate, Request, Partition, Compacted}
+	return []string{CauseGap, CauseReplaced, CauseKey, CauseRewrite, CauseTopic, CauseTruncate, CauseRequest, CausePartition, CauseCompacted}
 }
 
 // ChangesKeys reports whether the keys that a repair with this cause deletes may be former keys of rows that exist.
 // Their text need not show that:
 //
 //	ALTER TABLE a ALTER email TYPE text USING lower(email) -- a consumer may compare keys without regard to case
-func ChangesKeys(cause string) bool { return cause == Key || cause == Rewrite }
+func ChangesKeys(cause string) bool { return cause == CauseKey || cause == CauseRewrite }
 
 // SendsDifference reports whether a repair with this cause can send only the rows that differ. After the others, no row
 // has a record under its present key.
 func SendsDifference(cause string) bool {
-	return slices.Contains([]string{Gap, Replaced, Rewrite, Partition}, cause)
+	return slices.Contains([]string{CauseGap, CauseReplaced, CauseRewrite, CausePartition}, cause)
 }
 
 // MostDiffer reports whether so many of a table's rows differ from their records that it is sent whole.
@@ -45,16 +45,16 @@ type Origin uint8
 
 // The origins. Only the first two can be refused or put off.
 const (
-	Detected Origin = iota // the topic is wrong, or must be taken to be
-	Doubted                // the catalog does not show whether it is
-	Admitted               // it was Detected, and has passed the limit or was approved
-	Refill                 // the topic is new
-	Replace                // an operator has asked to replace the topic's rows
-	// Unswept means that the rows which are gone cannot be deleted one by one.
-	Unswept
-	Attached  // a partition has joined the table with rows
-	Entered   // a row has entered the row filter without its large values
-	Truncated // a truncate in the stream may not be sent
+	OriginDetected Origin = iota // the topic is wrong, or must be taken to be
+	OriginDoubted                // the catalog does not show whether it is
+	OriginAdmitted               // it was OriginDetected, and has passed the limit or was approved
+	OriginRefill                 // the topic is new
+	OriginReplace                // an operator has asked to replace the topic's rows
+	// OriginUnswept means that the rows which are gone cannot be deleted one by one.
+	OriginUnswept
+	OriginAttached  // a partition has joined the table with rows
+	OriginEntered   // a row has entered the row filter without its large values
+	OriginTruncated // a truncate in the stream may not be sent
 )
 
 // OriginOf returns the origin of a stored request, and whether it is meant to repair the topic. truncates means that
@@ -65,11 +65,11 @@ func OriginOf(r *checkpoint.Request, truncates bool) (o Origin, repairs bool) {
 	case r == nil:
 		return 0, false
 	case RequesterOf(r) == ForTopic:
-		return Refill, true
+		return OriginRefill, true
 	case r.Replace:
-		return Replace, true
+		return OriginReplace, true
 	}
-	return Admitted, truncates || Automatic(r)
+	return OriginAdmitted, truncates || IsAutomatic(r)
 }
 
 // Facts is what a decision depends on, besides the origin.
@@ -83,7 +83,7 @@ type Facts struct {
 	MayTruncate, Truncates bool
 	// Partial means that some of its rows can be read, or swept, without the others.
 	Partial bool
-	// SkipsTruncates means that source.skip has truncates. It matters only for Truncated.
+	// SkipsTruncates means that source.skip has truncates. It matters only for OriginTruncated.
 	SkipsTruncates bool
 }
 
@@ -92,8 +92,8 @@ func (f Facts) ComparesFirst(o Origin) bool {
 	if !f.Wanted || !f.Compares {
 		return false
 	}
-	byDifference := o == Detected && f.Keyed && f.Partial
-	return o == Doubted || byDifference
+	byDifference := o == OriginDetected && f.Keyed && f.Partial
+	return o == OriginDoubted || byDifference
 }
 
 // Plan is what a need causes.
@@ -101,15 +101,15 @@ type Plan uint8
 
 // The plans. The first three leave a mark.
 const (
-	Mark Plan = iota
-	Compare
-	AskApproval
-	Nothing
-	Sweep
-	ReadPart
-	Read
-	ReadThenSweep
-	TruncateThenRead
+	PlanMark Plan = iota
+	PlanCompare
+	PlanAskApproval
+	PlanNothing
+	PlanSweep
+	PlanReadPart
+	PlanRead
+	PlanReadThenSweep
+	PlanTruncateThenRead
 )
 
 func (p Plan) String() string {
@@ -120,40 +120,40 @@ func (p Plan) String() string {
 }
 
 // Reads reports whether the plan orders a read.
-func (p Plan) Reads() bool { return p >= ReadPart }
+func (p Plan) Reads() bool { return p >= PlanReadPart }
 
 // Decide returns what a need causes.
 func Decide(o Origin, f Facts) Plan {
 	mayEmpty := f.MayTruncate && !f.KeepsRows
-	switch unasked := o == Detected || o == Doubted; {
-	case unasked && !f.Wanted, o == Attached && !f.Wanted:
-		return Mark
-	case o == Truncated && f.SkipsTruncates:
-		return Nothing
-	case o == Truncated && f.KeepsRows: // a sweep would also delete the keys whose deletes were skipped
-		return Mark
-	case o >= Attached && !f.Partial:
-		return Mark
-	case o == Truncated:
-		return Sweep
-	case o >= Attached:
-		return ReadPart
+	switch unasked := o == OriginDetected || o == OriginDoubted; {
+	case unasked && !f.Wanted, o == OriginAttached && !f.Wanted:
+		return PlanMark
+	case o == OriginTruncated && f.SkipsTruncates:
+		return PlanNothing
+	case o == OriginTruncated && f.KeepsRows: // a sweep would also delete the keys whose deletes were skipped
+		return PlanMark
+	case o >= OriginAttached && !f.Partial:
+		return PlanMark
+	case o == OriginTruncated:
+		return PlanSweep
+	case o >= OriginAttached:
+		return PlanReadPart
 	case f.ComparesFirst(o) && !f.AboveLimit:
-		return Compare
-	case o == Doubted:
-		return AskApproval
-	case o == Unswept && mayEmpty && f.Truncates:
-		return TruncateThenRead
-	case o == Unswept, !f.Keyed && !mayEmpty && o != Refill && o != Replace:
-		return Mark
+		return PlanCompare
+	case o == OriginDoubted:
+		return PlanAskApproval
+	case o == OriginUnswept && mayEmpty && f.Truncates:
+		return PlanTruncateThenRead
+	case o == OriginUnswept, !f.Keyed && !mayEmpty && o != OriginRefill && o != OriginReplace:
+		return PlanMark
 	case unasked && f.AboveLimit:
-		return AskApproval
-	case !f.Keyed, o == Replace && f.MayTruncate && f.Truncates:
-		return TruncateThenRead
+		return PlanAskApproval
+	case !f.Keyed, o == OriginReplace && f.MayTruncate && f.Truncates:
+		return PlanTruncateThenRead
 	case f.KeepsRows:
-		return Read
+		return PlanRead
 	}
-	return ReadThenSweep
+	return PlanReadThenSweep
 }
 
 // AboveLimit returns the rows that count against snapshot.reread-limit, and whether they are above it. estimate is the

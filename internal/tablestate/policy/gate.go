@@ -5,10 +5,10 @@ type Evidence uint8
 
 // The kinds of evidence.
 const (
-	Proven    Evidence = iota // it names this table and connector, or has one of the connector's producer ids
-	Stray                     // no connector wrote it
-	Unproven                  // some connector wrote it, and no other one is known to use the topic
-	Contested                 // others use the topic, and their records look the same
+	EvidenceProven    Evidence = iota // it names this table and connector, or has one of the connector's producer ids
+	EvidenceStray                     // no connector wrote it
+	EvidenceUnproven                  // some connector wrote it, and no other one is known to use the topic
+	EvidenceContested                 // others use the topic, and their records look the same
 )
 
 // Authority is on whose word keys are deleted.
@@ -31,29 +31,29 @@ type Verdict uint8
 
 // The verdicts. Each but the first keeps the key, and is reported.
 const (
-	Delete       Verdict = iota
-	WaitKept             // for approval
-	WaitUnproven         // for approval
-	Leave                // for good
-	Verdicts             // their number
+	VerdictDelete       Verdict = iota
+	VerdictWaitKept             // for approval
+	VerdictWaitUnproven         // for approval
+	VerdictLeave                // for good
+	Verdicts                    // their number
 )
 
 // Gate decides about a key that is live in a topic, although the table has no row for it. Every delete of a repair
 // passes it. twin means that the table has the row, under another spelling of the key.
 func Gate(e Evidence, twin bool, a Authority) Verdict {
 	switch {
-	case e == Contested:
-		return Leave
+	case e == EvidenceContested:
+		return VerdictLeave
 	case a.Approved:
-		return Delete
-	case e == Unproven, e == Stray && !a.Asked:
-		return WaitUnproven
+		return VerdictDelete
+	case e == EvidenceUnproven, e == EvidenceStray && !a.Asked:
+		return VerdictWaitUnproven
 	case a.Mixed:
-		return WaitUnproven
+		return VerdictWaitUnproven
 	case a.Kept && !twin && !a.Empties && !a.Asked:
-		return WaitKept
+		return VerdictWaitKept
 	}
-	return Delete
+	return VerdictDelete
 }
 
 // Limited reports whether snapshot.delete-limit applies to the keys that pass the Gate.

@@ -8,7 +8,7 @@ import (
 
 // eachNeed calls f with every input of Decide.
 func eachNeed(f func(Origin, Facts)) {
-	for o := range Truncated + 1 {
+	for o := range OriginTruncated + 1 {
 		for bits := range 1 << 9 {
 			is := func(i int) bool { return bits>>i&1 == 1 }
 			f(o, Facts{is(0), is(1), is(2), is(3), is(4), is(5), is(6), is(7), is(8)})
@@ -20,25 +20,25 @@ func rulesOutTruncate(f Facts) bool { return f.KeepsRows || !f.MayTruncate }
 
 func TestNoNeedCausesMoreThanItMay(t *testing.T) {
 	eachNeed(func(o Origin, f Facts) {
-		p, unasked := Decide(o, f), o == Detected || o == Doubted
+		p, unasked := Decide(o, f), o == OriginDetected || o == OriginDoubted
 		forbidden := !f.Wanted || f.AboveLimit
 		unsweepable := f.KeepsRows || !f.Keyed
-		requested := o == Replace || o == Refill
-		partial := p == ReadPart || p == Sweep
-		putOff := p == AskApproval || p == Compare
+		requested := o == OriginReplace || o == OriginRefill
+		partial := p == PlanReadPart || p == PlanSweep
+		putOff := p == PlanAskApproval || p == PlanCompare
 		for rule, broken := range map[string]bool{
 			"no read against the configuration": p.Reads() && unasked && forbidden,
-			"no truncate if a sweep will do":    p == TruncateThenRead && f.Keyed && o != Replace && o != Unswept,
-			"no truncate of others' or kept rows": p == TruncateThenRead && o != Replace && o != Refill &&
+			"no truncate if a sweep will do":    p == PlanTruncateThenRead && f.Keyed && o != OriginReplace && o != OriginUnswept,
+			"no truncate of others' or kept rows": p == PlanTruncateThenRead && o != OriginReplace && o != OriginRefill &&
 				rulesOutTruncate(f),
-			"no sweep of kept rows, or without keys": p == ReadThenSweep && unsweepable,
-			"no read that leaves stale rows":         p == Read && !f.KeepsRows,
+			"no sweep of kept rows, or without keys": p == PlanReadThenSweep && unsweepable,
+			"no read that leaves stale rows":         p == PlanRead && !f.KeepsRows,
 			"a request is served":                    !p.Reads() && requested,
-			"a part is repaired only on its own":     partial != (o >= Attached && p != Mark && p != Nothing),
-			"nothing is left in silence":             p == Nothing && !f.SkipsTruncates,
-			"no sweep of rows that stay":             p == Sweep && f.KeepsRows,
-			"a doubt alone sends nothing":            o == Doubted && p.Reads(),
-			"no comparison above the limit":          p == Compare && forbidden,
+			"a part is repaired only on its own":     partial != (o >= OriginAttached && p != PlanMark && p != PlanNothing),
+			"nothing is left in silence":             p == PlanNothing && !f.SkipsTruncates,
+			"no sweep of rows that stay":             p == PlanSweep && f.KeepsRows,
+			"a doubt alone sends nothing":            o == OriginDoubted && p.Reads(),
+			"no comparison above the limit":          p == PlanCompare && forbidden,
 			"nobody is asked twice":                  !unasked && putOff,
 		} {
 			if broken {
@@ -57,11 +57,11 @@ func TestTheDesignNoteHasTheDecision(t *testing.T) {
 	table, _, _ = strings.Cut(table, "\n\n")
 	eachNeed(func(o Origin, f Facts) {
 		holds := map[string]bool{
-			"found or in doubt": o == Detected || o == Doubted, "in doubt": o == Doubted, "`--replace`": o == Replace,
-			"any": true, "always": true, "an attached partition": o == Attached, "an unsent truncate": o == Truncated,
-			"an impossible sweep": o == Unswept,
-			"found":               o == Detected, "found or approved": o == Detected || o == Admitted,
-			"an attached partition or an entering row": o == Attached || o == Entered,
+			"found or in doubt": o == OriginDetected || o == OriginDoubted, "in doubt": o == OriginDoubted, "`--replace`": o == OriginReplace,
+			"any": true, "always": true, "an attached partition": o == OriginAttached, "an unsent truncate": o == OriginTruncated,
+			"an impossible sweep": o == OriginUnswept,
+			"found":               o == OriginDetected, "found or approved": o == OriginDetected || o == OriginAdmitted,
+			"an attached partition or an entering row": o == OriginAttached || o == OriginEntered,
 
 			"snapshots of the table are off":                              !f.Wanted,
 			"those rows can be read on their own":                         f.Partial,
@@ -90,17 +90,17 @@ func TestTheDesignNoteHasTheDecision(t *testing.T) {
 }
 
 func TestADeleteNeedsProofOrApproval(t *testing.T) {
-	for e := range Contested + 1 {
+	for e := range EvidenceContested + 1 {
 		for bits := range 1 << 6 {
 			is := func(i int) bool { return bits>>i&1 == 1 }
 			twin, a := is(0), Authority{is(1), is(2), is(3), is(4), is(5)}
-			audited := e == Stray && a.Asked
-			ours := e == Proven || audited
+			audited := e == EvidenceStray && a.Asked
+			ours := e == EvidenceProven || audited
 			unprotected := !a.Kept || twin || a.Empties || a.Asked
 			needsNoApproval := ours && unprotected && !a.Mixed
 			allowed := a.Approved || needsNoApproval
-			want := e != Contested && allowed
-			if v := Gate(e, twin, a); (v == Delete) != want || (v == Leave) != (e == Contested) {
+			want := e != EvidenceContested && allowed
+			if v := Gate(e, twin, a); (v == VerdictDelete) != want || (v == VerdictLeave) != (e == EvidenceContested) {
 				t.Errorf("evidence %d, twin %t, %+v has verdict %d", e, twin, a, v)
 			}
 		}

@@ -11,9 +11,9 @@ type Requester uint8
 
 // The requesters. The last three are the connector itself.
 const (
-	Nobody   Requester = iota // a first snapshot has no request
-	Operator                  // through a command
-	Signal                    // through source.signal-table
+	ByNobody   Requester = iota // a first snapshot has no request
+	ByOperator                  // through a command
+	BySignal                    // through source.signal-table
 	ForRepair
 	ForTopic      // which is new
 	ForPartitions // which were attached
@@ -29,7 +29,7 @@ const (
 // ID returns the ID of a request by r. unique tells it from the others of r.
 func (r Requester) ID(unique string) string {
 	switch r {
-	case Signal:
+	case BySignal:
 		return unique + signalSuffix
 	case ForRepair:
 		return checkpoint.RereadPrefix + unique
@@ -51,7 +51,7 @@ func IsResend(r *checkpoint.Request) bool { return r != nil && strings.HasSuffix
 func RequesterOf(r *checkpoint.Request) Requester {
 	switch {
 	case r == nil:
-		return Nobody
+		return ByNobody
 	case strings.HasPrefix(r.ID, checkpoint.RereadPrefix):
 		return ForRepair
 	case strings.HasPrefix(r.ID, topicPrefix):
@@ -59,16 +59,16 @@ func RequesterOf(r *checkpoint.Request) Requester {
 	case strings.HasPrefix(r.ID, partitionsPrefix):
 		return ForPartitions
 	case strings.HasSuffix(r.ID, signalSuffix):
-		return Signal
+		return BySignal
 	}
-	return Operator
+	return ByOperator
 }
 
 // IsUser reports whether a person or an application has made the request.
-func (r Requester) IsUser() bool { return r == Operator || r == Signal }
+func (r Requester) IsUser() bool { return r == ByOperator || r == BySignal }
 
-// Automatic reports whether the connector has made a request to repair a topic.
-func Automatic(r *checkpoint.Request) bool {
+// IsAutomatic reports whether the connector has made a request to repair a topic.
+func IsAutomatic(r *checkpoint.Request) bool {
 	by := RequesterOf(r)
 	return by == ForRepair || by == ForTopic
 }

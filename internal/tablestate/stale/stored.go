@@ -5,7 +5,8 @@ import "github.com/walrelay/walrelay/replication"
 // The values in this file are identifiers in checkpoints, although many read like sentences. Never change one: reword
 // messages in wording.go and remedy.go. A new value needs only a word.
 
-// Cause is what has led to a mark. For Due, ReadWaits and DeletesWait it is the cause of a repair, such as policy.Gap.
+// Cause is what has led to a mark. For Due, ReadWaits and DeletesWait it is the cause of a repair, such as
+// policy.CauseGap.
 type Cause string
 
 // The causes of a Due mark that may be unfounded.

@@ -19,26 +19,26 @@ import (
 // may keep it open indefinitely.
 const waitDelay = 2 * time.Second
 
-// Identity is the user that a child runs as. The zero value means the parent's user.
-type Identity struct {
+// ChildUser is the user that a child runs as. The zero value means the parent's user.
+type ChildUser struct {
 	UID, GID uint32
 	Set      bool
 }
 
-// Process is a started child. Its methods are safe for concurrent use.
-type Process struct {
+// Child is a started child. Its methods are safe for concurrent use.
+type Child struct {
 	cmd  *exec.Cmd
 	done chan struct{}
 	err  error // result of Wait; read only after done is closed
 }
 
-// Start starts cmd in a process group of its own, so that a ^C at the terminal reaches the parent alone, which then
-// stops its children in the right order. When the parent dies, the child gets onParentDeath (Linux only).
+// StartChild starts cmd in a process group of its own, so that a ^C at the terminal reaches the parent alone, which
+// then stops its children in the right order. When the parent dies, the child gets onParentDeath (Linux only).
 // If cmd has a SysProcAttr, that decides about the process group instead.
 //
-// The caller sets everything else in cmd beforehand; cmd belongs to Process afterwards. A goroutine waits for the
+// The caller sets everything else in cmd beforehand; cmd belongs to Child afterwards. A goroutine waits for the
 // process, so that it never stays a zombie; it ends with the process.
-func Start(cmd *exec.Cmd, as Identity, onParentDeath syscall.Signal) (*Process, error) {
+func StartChild(cmd *exec.Cmd, as ChildUser, onParentDeath syscall.Signal) (*Child, error) {
 	attr := cmp.Or(cmd.SysProcAttr, &syscall.SysProcAttr{Setpgid: true})
 	if as.Set {
 		attr.Credential = &syscall.Credential{Uid: as.UID, Gid: as.GID}
@@ -46,7 +46,7 @@ func Start(cmd *exec.Cmd, as Identity, onParentDeath syscall.Signal) (*Process, 
 	setParentDeathSignal(attr, onParentDeath)
 	cmd.SysProcAttr = attr
 	cmd.WaitDelay = cmp.Or(cmd.WaitDelay, waitDelay)
-	p := &Process{cmd: cmd, done: make(chan struct{})}
+	p := &Child{cmd: cmd, done: make(chan struct{})}
 	started := make(chan error, 1)
 	go func() {
 		// The kernel ties the parent-death signal to the thread that forked, not to the process. So that thread must
@@ -68,13 +68,13 @@ func Start(cmd *exec.Cmd, as Identity, onParentDeath syscall.Signal) (*Process, 
 }
 
 // PID is the process id. It may have been reused once Done is closed.
-func (p *Process) PID() int { return p.cmd.Process.Pid }
+func (p *Child) PID() int { return p.cmd.Process.Pid }
 
 // Done is closed when the process has ended and been waited for.
-func (p *Process) Done() <-chan struct{} { return p.done }
+func (p *Child) Done() <-chan struct{} { return p.done }
 
 // Running reports whether the process is still running.
-func (p *Process) Running() bool {
+func (p *Child) Running() bool {
 	select {
 	case <-p.done:
 		return false
@@ -84,7 +84,7 @@ func (p *Process) Running() bool {
 }
 
 // Signal sends sig. It is not an error if the process has already exited.
-func (p *Process) Signal(sig syscall.Signal) error {
+func (p *Child) Signal(sig syscall.Signal) error {
 	if !p.Running() {
 		return nil
 	}
@@ -97,19 +97,19 @@ func (p *Process) Signal(sig syscall.Signal) error {
 }
 
 // ExitCode waits for the process to exit and returns its exit code, or -1 if a signal killed it (see Err).
-func (p *Process) ExitCode() int {
+func (p *Child) ExitCode() int {
 	<-p.done
 	return p.cmd.ProcessState.ExitCode()
 }
 
 // Err waits for the process to exit and returns the result of exec.Cmd.Wait.
-func (p *Process) Err() error {
+func (p *Child) Err() error {
 	<-p.done
 	return p.err
 }
 
 // WaitTimeout waits up to d and reports whether the process has exited.
-func (p *Process) WaitTimeout(d time.Duration) bool {
+func (p *Child) WaitTimeout(d time.Duration) bool {
 	select {
 	case <-p.done:
 		return true
@@ -119,7 +119,7 @@ func (p *Process) WaitTimeout(d time.Duration) bool {
 }
 
 // End sends sig, and SIGKILL after grace. It returns once the process has exited.
-func (p *Process) End(sig syscall.Signal, grace time.Duration) error {
+func (p *Child) End(sig syscall.Signal, grace time.Duration) error {
 	if err := p.Signal(sig); err != nil {
 		return err
 	}

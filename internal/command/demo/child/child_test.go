@@ -10,7 +10,7 @@ import (
 )
 
 func TestEndKillsWhoDoesNotListen(t *testing.T) {
-	p, err := child.Start(exec.Command("sh", "-c", "trap '' TERM; while :; do sleep 0.05; done"), child.Identity{}, syscall.SIGKILL)
+	p, err := child.StartChild(exec.Command("sh", "-c", "trap '' TERM; while :; do sleep 0.05; done"), child.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestEndKillsWhoDoesNotListen(t *testing.T) {
 }
 
 func TestExitCodeIsTheProcesss(t *testing.T) {
-	p, err := child.Start(exec.Command("sh", "-c", "exit 4"), child.Identity{}, syscall.SIGKILL)
+	p, err := child.StartChild(exec.Command("sh", "-c", "exit 4"), child.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 // TestMain lets this test binary be the parent that dies: it starts a child, prints its pid and waits to be killed.
 func TestMain(m *testing.M) {
 	if os.Getenv("CHILD_TEST_PARENT") != "" {
-		p, err := child.Start(exec.Command("sleep", "60"), child.Identity{}, syscall.SIGKILL)
+		p, err := child.StartChild(exec.Command("sleep", "60"), child.ChildUser{}, syscall.SIGKILL)
 		if err != nil {
 			panic(err)
 		}

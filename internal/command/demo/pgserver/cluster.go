@@ -39,9 +39,9 @@ func DefaultSettings(fsync bool) map[string]string {
 }
 
 // identity is the user as whom the server runs: this one, or under root the user postgres, else nobody.
-func identity() (child.Identity, error) {
+func identity() (child.ChildUser, error) {
 	if os.Getuid() != 0 {
-		return child.Identity{}, nil
+		return child.ChildUser{}, nil
 	}
 	for _, name := range []string{"postgres", "nobody"} {
 		u, err := user.Lookup(name)
@@ -50,15 +50,15 @@ func identity() (child.Identity, error) {
 		}
 		uid, err := strconv.ParseUint(u.Uid, 10, 32)
 		if err != nil {
-			return child.Identity{}, fmt.Errorf("read the uid of %s: %w", name, err)
+			return child.ChildUser{}, fmt.Errorf("read the uid of %s: %w", name, err)
 		}
 		gid, err := strconv.ParseUint(u.Gid, 10, 32)
 		if err != nil {
-			return child.Identity{}, fmt.Errorf("read the gid of %s: %w", name, err)
+			return child.ChildUser{}, fmt.Errorf("read the gid of %s: %w", name, err)
 		}
-		return child.Identity{UID: uint32(uid), GID: uint32(gid), Set: true}, nil
+		return child.ChildUser{UID: uint32(uid), GID: uint32(gid), Set: true}, nil
 	}
-	return child.Identity{},
+	return child.ChildUser{},
 		errors.New("PostgreSQL does not run as root, and there is no user postgres or nobody: create one, or start " +
 			"as another user")
 }
