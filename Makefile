@@ -88,9 +88,8 @@ unit: check-go ## run the tests that need no server (go test -short)
 	go test -short $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./...
 
 core: check-go ## check a change in the relay quickly: unit tests, and delivery across kills
-	go test -short $(TESTFLAGS) ./cmd/walrelay ./checkpoint/... ./replication ./snapshot/... ./router/... ./internal/kafka ./internal/relay ./internal/outbox \
-		./internal/capture/... ./internal/survey/... ./internal/repair/... ./internal/detect/... ./internal/tablestate/... \
-		./internal/fold ./internal/verify/... ./internal/wiring
+	go test -short $(TESTFLAGS) ./cmd/walrelay ./checkpoint/... ./replication ./snapshot ./router/... ./internal/kafka/... \
+		./internal/connector/... ./internal/outbox ./internal/tables/... ./internal/relay ./internal/command/wiring
 	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) ./internal/dev/e2e -run '$(core_tests)'
 
 e2e: check-go ## run all tests, with real PostgreSQL (downloaded once) and kfake; WALRELAY_TEST_PG=all for every version
@@ -239,7 +238,7 @@ alerts: ## check and test the Prometheus rules (needs promtool)
 
 .PHONY: page drill
 page: check-go ## test the status page in headless Chromium; SCREENSHOTS=/absolute/dir saves pictures
-	go test -count 1 $(TESTFLAGS) -tags browser ./internal/observe/statuspage -run TestInBrowser
+	go test -count 1 $(TESTFLAGS) -tags browser ./internal/relay/admin -run TestInBrowser
 
 drill: check-go ## practice being on call (internal/dev/drill/README.md; needs Linux, Java, Maven and Prometheus)
 	go build -o bin/ ./cmd/walrelay ./internal/dev/drill

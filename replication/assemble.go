@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/spool"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 )
 
 // ErrStreamed ends a stream that cannot return a streamed transaction exactly. A stream without SpoolLimit can.
@@ -17,7 +17,7 @@ var ErrStreamed = errors.New("a large transaction must be read again, after its 
 // The reasons for ErrStreamed. DESIGN.md explains why each is outside the shape that is known to be exact.
 var (
 	errSpoolLimit = fmt.Errorf("its changes exceed source.spool-limit, or %d MiB if TMPDIR is in memory",
-		spool.SpoolMemory>>20)
+		memlimit.SpoolMemory>>20)
 	errSavepoint      = errors.New("it has savepoints")
 	errMessage        = errors.New("it has logical messages")
 	errBeforeStart    = errors.New("it began before this session")
@@ -50,7 +50,7 @@ type streamed struct {
 	xid       uint32
 	early     bool           // it may have begun before the stream's start
 	first     checkpoint.LSN // of its first change, or the stream's start
-	spool     spool.Spool
+	spool     memlimit.Spool
 	described map[string]string // the last RELATION and TYPE messages, by their kind and OID
 }
 

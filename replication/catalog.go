@@ -15,9 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/pgsession/relist"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Table is the current catalog entry of a user table, used to plan publications. The columns of a change always
@@ -137,10 +135,10 @@ func ReadDatabase(ctx context.Context, conn *pgx.Conn) (Database, error) {
 	d.WALEnd = RecordEnd(d.WALEnd, block, segment)
 	// Separate statements, because a managed service may refuse either.
 	const systemSQL = `SELECT system_identifier::text FROM pg_catalog.pg_control_system()`
-	if _, err := pgsession.Optional(ctx, conn, systemSQL, nil, &d.SystemID); err != nil {
+	if _, err := postgres.Optional(ctx, conn, systemSQL, nil, &d.SystemID); err != nil {
 		return Database{}, fmt.Errorf("read system identifier: %w", err)
 	}
-	if _, err := pgsession.Optional(ctx, conn, timelineSQL, nil, &d.Timeline); err != nil {
+	if _, err := postgres.Optional(ctx, conn, timelineSQL, nil, &d.Timeline); err != nil {
 		return Database{}, fmt.Errorf("read timeline: %w", err)
 	}
 	return d, nil
@@ -216,11 +214,11 @@ func Tables(ctx context.Context, conn *pgx.Conn) ([]Table, error) { return Table
 // TablesWith is like Tables, but also lists the given partitions and tables of extensions. While tables are read
 // together, the list is read once.
 func TablesWith(ctx context.Context, conn *pgx.Conn, partitions []uint32) ([]Table, error) {
-	listed := pertable.KeptTogether[[]Table](conn, fmt.Sprint("tables with ", partitions))
+	listed := postgres.KeptTogether[[]Table](conn, fmt.Sprint("tables with ", partitions))
 	if *listed != nil {
 		return slices.Clone(*listed), nil
 	}
-	tables, err := relist.Relist(ctx, conn, func(row pgx.CollectableRow) (Table, error) {
+	tables, err := postgres.Relist(ctx, conn, func(row pgx.CollectableRow) (Table, error) {
 		var (
 			t              Table
 			identity, leaf string
@@ -309,7 +307,7 @@ SELECT (SELECT ARRAY(`+keyColumnsSQL+`)
 // Describe returns the current definition of tables, by OID, in the form of a RELATION message. It is for checking
 // a configuration before anything is created. The stream's RELATION messages take precedence later.
 func Describe(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]*Relation, error) {
-	defer pertable.ReadTogether(conn, oids)()
+	defer postgres.ReadTogether(conn, oids)()
 	tables := make(map[uint32]*Relation, len(oids))
 	for _, oid := range oids {
 		var (
@@ -318,7 +316,7 @@ func Describe(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]*R
 			column   Column
 			primary  bool
 		)
-		err := pertable.QueryTable(ctx, conn, describeSQL, oid).ForEach([]any{
+		err := postgres.QueryTable(ctx, conn, describeSQL, oid).ForEach([]any{
 			&rel.Schema, &rel.Name, &identity, &column.Name, &column.TypeOID, &column.TypeMod, &column.Identity, &primary,
 		}, func() {
 			if primary {
@@ -414,7 +412,7 @@ type ColumnFacts struct {
 
 // ReadColumnFacts reads the ColumnFacts of a table.
 func ReadColumnFacts(ctx context.Context, conn *pgx.Conn, oid uint32) (f ColumnFacts, err error) {
-	err = pertable.QueryTable(ctx, conn, `
+	err = postgres.QueryTable(ctx, conn, `
 SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+catalogsql.HasNoNull("a")+`), '{}'),
        coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+catalogsql.RejectsNull("a")+`), '{}'),
        coalesce(array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE `+defaultSQL+` !~ '^NULL(::|$)'), '{}')

@@ -10,8 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/pgsession/relist"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // UnsentColumns returns the columns of a table that are not in the stream: those outside the publication's column
@@ -22,7 +21,7 @@ import (
 func UnsentColumns(ctx context.Context, conn *pgx.Conn, oid uint32, publication string) (columns []string, err error) {
 	// prattrs exists from PostgreSQL 15 on, and pubgencols from 18 on. The JSON form of prattrs varies, but is
 	// always a list of numbers.
-	err = pertable.QueryTable(ctx, conn, `
+	err = postgres.QueryTable(ctx, conn, `
 SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum), '{}')
   FROM pg_catalog.pg_attribute a
   LEFT JOIN (SELECT to_jsonb(r) ->> 'prattrs' AS attrs, to_jsonb(pub) ->> 'pubgencols' AS gencols
@@ -67,7 +66,7 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
   JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
  WHERE c.relkind IN ('r', 'p') AND (` + condition + `)
  GROUP BY c.oid, n.nspname, c.relname, c.relkind`
-	tables, err := relist.Relist(ctx, conn, func(row pgx.CollectableRow) (t NumberedTable, err error) {
+	tables, err := postgres.Relist(ctx, conn, func(row pgx.CollectableRow) (t NumberedTable, err error) {
 		var (
 			numbers []int16
 			columns []string

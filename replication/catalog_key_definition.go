@@ -6,7 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // KeyDefinition is what the catalog has about a table's key. Keys are in the order of their index.
@@ -61,7 +61,7 @@ SELECT json_object_agg(c.oid, json_build_object('implied', (` + impliedKeySQL + 
                 LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum AND a.attgenerated = ''
                WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)))
   FROM pg_catalog.pg_class c WHERE c.oid = ANY ((SELECT $1::oid[])::oid[])`
-	if err = pgsession.Prepare(ctx, conn, query); err == nil { // it may run for each RELATION message
+	if err = postgres.Prepare(ctx, conn, query); err == nil { // it may run for each RELATION message
 		err = conn.QueryRow(ctx, query, tables).Scan(&keys)
 	}
 	if err != nil {

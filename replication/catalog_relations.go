@@ -10,7 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/pgsession/relist"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // OtherRelation is a table-like relation that cannot be captured under its own name.
@@ -40,7 +40,7 @@ const (
 
 // OtherRelations lists the relations of the users' schemas that Tables leaves out.
 func OtherRelations(ctx context.Context, conn *pgx.Conn) ([]OtherRelation, error) {
-	list, err := relist.Relist(ctx, conn, pgx.RowToStructByPos[OtherRelation], `
+	list, err := postgres.Relist(ctx, conn, pgx.RowToStructByPos[OtherRelation], `
 SELECT c.oid, CASE WHEN c.relpersistence = 't' THEN '' ELSE n.nspname END::text, c.relname::text,
        CASE WHEN c.relkind IN ('v', 'm') THEN 'view' WHEN c.relpersistence = 't' THEN 'temporary'
             WHEN c.relispartition THEN 'partition' WHEN c.relkind = 'f' THEN 'foreign'

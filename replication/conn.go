@@ -17,9 +17,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/walrelay/walrelay/internal/base/bigrow"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/libpq"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 const (
@@ -83,7 +82,7 @@ func NewPrimaryConnector(primary, dsn, appName string, opts ...ConnOption) Conne
 //
 // Errors are classified (see IsConfiguration) and never contain the password. The caller closes the connection.
 func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx.Conn, error) {
-	cfg, err := pgx.ParseConfig(libpq.RewriteDSN(dsn))
+	cfg, err := pgx.ParseConfig(postgres.RewriteDSN(dsn))
 	if err != nil {
 		return nil, dsnError(err)
 	}
@@ -94,11 +93,11 @@ func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx
 	// plan must not change result type".
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
 	cfg.StatementCacheCapacity, cfg.DescriptionCacheCapacity = 0, 0
-	if pgsession.ForPooler(&cfg.Config) {
+	if postgres.ForPooler(&cfg.Config) {
 		// The session that has described a statement may not be the one that runs it. This mode sends the text again.
 		cfg.DefaultQueryExecMode, cfg.DescriptionCacheCapacity = pgx.QueryExecModeCacheDescribe, 1
 	}
-	pgsession.KeepAlive(&cfg.Config)
+	postgres.KeepAlive(&cfg.Config)
 	conn, err := pgx.ConnectConfig(ctx, cfg)
 	if err != nil {
 		return nil, connectFailure(&cfg.Config, err)
@@ -110,7 +109,7 @@ func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx
 // (replication=database), with the session settings of Connect except tcp_user_timeout. Pass it to
 // ConnectReplication.
 func WalsenderConfig(dsn, appName string, opts ...ConnOption) (*pgconn.Config, error) {
-	cfg, err := pgconn.ParseConfig(libpq.RewriteDSN(dsn))
+	cfg, err := pgconn.ParseConfig(postgres.RewriteDSN(dsn))
 	if err != nil {
 		return nil, dsnError(err)
 	}
@@ -174,7 +173,7 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 	if err := applyLibpqOptions(cfg); err != nil { // before our settings replace the DSN's tcp_user_timeout
 		return fmt.Errorf("%w: %w", ErrDSN, err)
 	}
-	settings := pgsession.Defaults()
+	settings := postgres.Defaults()
 	settings["application_name"] = appName
 	// Parameter names are case-insensitive on the server but not in the map. With both the DSN's "timezone" and our
 	// "TimeZone", the result would be random.
@@ -188,12 +187,12 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 	maps.Copy(cfg.RuntimeParams, settings)
 	cfg.AfterConnect = afterConnect
 	cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
-		return pgproto3.NewFrontend(bigrow.NewRowReader(r, bigrow.RowLimit), w)
+		return pgproto3.NewFrontend(memlimit.NewRowReader(r, memlimit.RowLimit), w)
 	}
 	for _, o := range opts {
 		o(cfg)
 	}
-	if err := libpq.UseAddresses(cfg); err != nil { // after WithLogin, which needs the host's name
+	if err := postgres.UseAddresses(cfg); err != nil { // after WithLogin, which needs the host's name
 		return fmt.Errorf("%w: %w", ErrDSN, err)
 	}
 	watchConnections(cfg, defaultSilenceLimits)
@@ -202,13 +201,13 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 
 // applyLibpqOptions also sets the dialer, whose defaults those options can change.
 func applyLibpqOptions(cfg *pgconn.Config) error {
-	tcp := libpq.TCP{
+	tcp := postgres.TCP{
 		KeepAlive: net.KeepAliveConfig{
 			Enable: true, Idle: keepaliveIdle, Interval: keepaliveInterval, Count: keepaliveCount,
 		},
 		UserTimeout: tcpUserTimeout,
 	}
-	if err := libpq.ApplyLibpqOptions(cfg, &tcp); err != nil {
+	if err := postgres.ApplyLibpqOptions(cfg, &tcp); err != nil {
 		return err
 	}
 	dialer := &net.Dialer{

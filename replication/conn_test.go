@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 func TestNoErrorShowsThePassword(t *testing.T) {
@@ -179,7 +179,7 @@ func TestSettingsWinOverRoleAndDatabase(t *testing.T) {
 				mustExec(t, admin, "ALTER "+where+" SET "+set)
 			}
 		}
-		want := pgsession.Defaults()
+		want := postgres.Defaults()
 		want["idle_in_transaction_session_timeout"] = "1min"
 		if version >= 17 {
 			want["transaction_timeout"] = "0"

@@ -10,11 +10,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/pgsession/relist"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Coverage compares an existing publication with the configuration.
@@ -49,7 +49,7 @@ func Cover(ctx context.Context, conn *pgx.Conn, tables []Table, o PlanOptions) (
 		return Coverage{}, refuseNoPublication(o.Publication, CreatePublicationSQL(tables, o))
 	}
 	// A partitioned table counts as published if its root or all its leaves are published.
-	oids, err := relist.Relist(ctx, conn, pgx.RowTo[uint32], `
+	oids, err := postgres.Relist(ctx, conn, pgx.RowTo[uint32], `
 WITH published AS (
   SELECT t.relid FROM pg_catalog.pg_publication p, LATERAL `+publishedSQL(ServerMajor(conn.PgConn()))+` t
    WHERE p.oid = $1)

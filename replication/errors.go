@@ -14,10 +14,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Connection failures that a retry cannot fix; see IsConfiguration. All others (refused, timed out, server starting
@@ -154,7 +154,7 @@ func classifyConnect(err error) (advice string, kind error) {
 		if strings.Contains(pgErr.Message, "unsupported startup parameter") { // from PgBouncer
 			return poolerAdvice, ErrPooler
 		}
-		if pgsession.AtLimit(err) {
+		if postgres.AtLimit(err) {
 			return "raise the limit, or close other connections; walrelay check counts those that it needs", nil
 		}
 		switch loginCode(pgErr) {

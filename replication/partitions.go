@@ -10,8 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // PartitionTree is a published table that ATTACH and DETACH affect. It is either a root with all its partitions, or
@@ -54,7 +53,7 @@ func PartitionTrees(
 	}
 	var mayBeReplayed bool
 	if digest == "" {
-		replay, err := pgsession.ReadReplay(ctx, conn)
+		replay, err := postgres.ReadReplay(ctx, conn)
 		if err != nil {
 			return nil, "", err
 		}
@@ -297,7 +296,7 @@ func InParts(parts []uint32) string {
 // returns none if the table is not partitioned.
 func PartitionColumns(ctx context.Context, conn *pgx.Conn, oid uint32) (columns []string, err error) {
 	// A partition key's columns depend on their table as a whole (heap.c, StorePartitionKey).
-	err = pertable.QueryTable(ctx, conn, `
+	err = postgres.QueryTable(ctx, conn, `
 SELECT coalesce(array_agg(DISTINCT a.attname::text ORDER BY a.attname::text), '{}')
   FROM `+PartitionTreeSQL("$1::oid")+` t
   JOIN pg_catalog.pg_attribute a ON a.attrelid = t.relid AND a.attnum = ANY (ARRAY(
@@ -338,7 +337,7 @@ func PartitionAncestors(ctx context.Context, conn *pgx.Conn, oid uint32) ([]uint
 
 func partitionsBy(ctx context.Context, conn *pgx.Conn, sql string, oid uint32) ([]uint32, error) {
 	var list []uint32
-	if err := pertable.QueryTable(ctx, conn, "SELECT ARRAY("+sql+")", oid).Scan(&list); err != nil {
+	if err := postgres.QueryTable(ctx, conn, "SELECT ARRAY("+sql+")", oid).Scan(&list); err != nil {
 		return nil, fmt.Errorf("read the partitions of table %d: %w", oid, err)
 	}
 	return list, nil
@@ -347,7 +346,7 @@ func partitionsBy(ctx context.Context, conn *pgx.Conn, sql string, oid uint32) (
 // GeneratedColumns returns the columns that default to a new value for each row, from a sequence or as a random
 // UUID.
 func GeneratedColumns(ctx context.Context, conn *pgx.Conn, oid uint32) (columns []string, err error) {
-	err = pertable.QueryTable(ctx, conn, `
+	err = postgres.QueryTable(ctx, conn, `
 SELECT coalesce(array_agg(a.attname::text ORDER BY a.attnum), '{}')
   FROM pg_catalog.pg_attribute a
   LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum

@@ -14,13 +14,13 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 )
 
 // hugeMessage is the size from which a message's copies decide the peak memory. There are three: the driver's, the
 // slab and the record. The driver drops its copy with the next read. Freeing it before the slab is pushed leaves two.
 // The next such message gets its slab only when the queue has room for it, so a series of them needs one more.
-const hugeMessage = bigrow.LargeRow
+const hugeMessage = memlimit.LargeRow
 
 // holdsHugeRow reports whether s begins with a huge row. At least a commit follows it, so the next read will return.
 func holdsHugeRow(s *slab) bool {

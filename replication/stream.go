@@ -17,8 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/bigrow"
-	"github.com/walrelay/walrelay/internal/base/spool"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 )
 
 // DefaultStatusInterval is the longest time between status updates. A second is cheap and far below any sensible
@@ -132,7 +131,7 @@ func Open(ctx context.Context, cfg *pgconn.Config) (*Stream, error) {
 		return newBufferedConn(c), nil
 	}
 	s.cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
-		rows := bigrow.NewRowReader(r, bigrow.RowLimit)
+		rows := memlimit.NewRowReader(r, memlimit.RowLimit)
 		rows.InBlock = func() bool { return s.assembler.block != nil }
 		return pgproto3.NewFrontend(rows, w)
 	}
@@ -201,7 +200,7 @@ func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 		"messages 'true'",
 	}
 	s.assembler = assembler{
-		limit: spool.SpoolLimit(o.SpoolLimit), sendsEmpty: sendsEmptyTransactions(s.conn.ParameterStatus("server_version")),
+		limit: memlimit.SpoolLimit(o.SpoolLimit), sendsEmpty: sendsEmptyTransactions(s.conn.ParameterStatus("server_version")),
 	}
 	if o.SpoolLimit > 0 {
 		confirmed, err := s.slotConfirmed(ctx, o.Slot)

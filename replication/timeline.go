@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 )
 
 // TimelineSwitch is a line of a timeline history file: an ancestor of the server's timeline, and the switch point.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/schema"
@@ -77,7 +77,7 @@ func isDebeziumText(t *format.Type) bool {
 
 // isOrdinaryText reports whether tablePlan.appendValue would accept a text as a string.
 func isOrdinaryText(text []byte) bool {
-	return len(text) <= largeValue && !bigrow.IsCut(text) && utf8.Valid(text)
+	return len(text) <= largeValue && !memlimit.IsCut(text) && utf8.Valid(text)
 }
 
 // appendRow is tablePlan.appendRow for Avro. It reports false for a row that needs the general conversion.

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/schema"
 )
@@ -22,7 +22,7 @@ type claim struct {
 	// Tables can share a topic if they have the same group, and a different or empty keyShape.
 	group    [2]string
 	keyShape string
-	sharing  sharing.Sharing
+	sharing  extras.Sharing
 }
 
 func (c claim) String() string { return c.schema + "." + c.name }

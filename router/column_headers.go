@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
@@ -144,7 +144,7 @@ func (r *Router) hidesChange(p *tablePlan, column int, before, after replication
 	if c.mask == nil && c.redacted == nil {
 		return false
 	}
-	if c.showsValue() && (bigrow.IsCut(before.Text) || bigrow.IsCut(after.Text)) {
+	if c.showsValue() && (memlimit.IsCut(before.Text) || memlimit.IsCut(after.Text)) {
 		return false // it is trimmed, so nothing shows that it is the same
 	}
 	old, errOld := p.appendValue(r.visible[:0], column, &before)

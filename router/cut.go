@@ -3,7 +3,7 @@ package router
 import (
 	"fmt"
 
-	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -20,7 +20,7 @@ func (p *tablePlan) refuseLarge(column int, text []byte) error {
 	switch {
 	case c.mask != nil && c.mask.Constant() != nil:
 		return nil
-	case bigrow.IsCut(text):
+	case memlimit.IsCut(text):
 		return refuseCut(what, text)
 	case c.mask != nil, c.redacted != nil, p.topic == nil, len(text)/maxShrink <= int(p.topic.MaxMessageBytes):
 		return nil
@@ -31,20 +31,20 @@ func (p *tablePlan) refuseLarge(column int, text []byte) error {
 
 // isUnsendable reports whether no record can have a value of a column, because of its size.
 func (p *tablePlan) isUnsendable(column int, text []byte) bool {
-	return bigrow.IsCut(text) || len(text) > largeValue && p.refuseLarge(column, text) != nil
+	return memlimit.IsCut(text) || len(text) > largeValue && p.refuseLarge(column, text) != nil
 }
 
 // refuseCut returns the error for a value that package bigrow has cut. what names the value.
 func refuseCut(what string, value []byte) error {
 	return &RouteError{Reason: ReasonOversize, Detail: fmt.Sprintf(
 		"%s has %d bytes, and a row of more than %d MiB is not sent, whatever the topic allows",
-		what, bigrow.ParseCut(value).Size, bigrow.RowLimit>>20)}
+		what, memlimit.ParseCut(value).Size, memlimit.RowLimit>>20)}
 }
 
 // refuseCutEvent rejects an outbox row with a cut value. Any column may decide whether and where it is sent.
 func refuseCutEvent(c *replication.Change) error {
 	for i := range c.New {
-		if text := c.New[i].Text; bigrow.IsCut(text) && i < len(c.Relation.Columns) {
+		if text := c.New[i].Text; memlimit.IsCut(text) && i < len(c.Relation.Columns) {
 			return refuseCut(fmt.Sprintf("column %q", c.Relation.Columns[i].Name), text)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -22,7 +22,7 @@ func TestAValueFarAboveItsTopicsLimitIsNotEncoded(t *testing.T) {
 }
 
 func TestACutValueIsNeverSent(t *testing.T) {
-	cut := string(bigrow.Cut{Prefix: []byte("secret"), Size: 900_000_000, SHA256: [32]byte{0xab}}.Value())
+	cut := string(memlimit.Cut{Prefix: []byte("secret"), Size: 900_000_000, SHA256: [32]byte{0xab}}.Value())
 	row := func(table string) *replication.Change {
 		return insertOf(relationOf(t, table, "id int", "v text"), "1", cut)
 	}

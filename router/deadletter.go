@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -116,7 +116,7 @@ type deadItem struct {
 	value   []byte
 	size    int // full JSON size of value, without quotes
 	// huge, if not nil, describes the value that value is the beginning of.
-	huge *bigrow.Cut
+	huge *memlimit.Cut
 }
 
 // items lists the values in the order in which they are written.
@@ -154,7 +154,7 @@ func (d *deadLetter) items() []deadItem {
 			text, null := v.Text, v.Kind == replication.ValueNull
 			if i < len(d.Columns) {
 				hidden := d.Columns[i].mask != nil || d.Columns[i].redacted != nil
-				if d.Columns[i].excluded || hidden && bigrow.IsCut(text) {
+				if d.Columns[i].excluded || hidden && memlimit.IsCut(text) {
 					continue
 				}
 				if mask := d.Columns[i].mask; mask != nil && v.Kind == replication.ValueText {
@@ -198,8 +198,8 @@ func newDeadItem(section, name string, value []byte) deadItem {
 }
 
 func (it *deadItem) setValue(value []byte) {
-	if it.value = value; bigrow.IsCut(value) {
-		it.huge = new(bigrow.ParseCut(value))
+	if it.value = value; memlimit.IsCut(value) {
+		it.huge = new(memlimit.ParseCut(value))
 		it.value = it.huge.Prefix
 	}
 }
@@ -337,7 +337,7 @@ func (l *deadLetterLayout) appendCut(dst []byte, items []deadItem) []byte {
 		list = it.appendReference(list)
 		whole := it.huge
 		if whole == nil {
-			whole = &bigrow.Cut{Size: len(it.value), SHA256: sha256.Sum256(it.value)}
+			whole = &memlimit.Cut{Size: len(it.value), SHA256: sha256.Sum256(it.value)}
 		}
 		list = append(list, `,"size":`...)
 		list = strconv.AppendInt(list, int64(whole.Size), 10)

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -444,7 +444,7 @@ func (p *tablePlan) appendValue(dst []byte, i int, v *replication.Value) ([]byte
 	case replication.ValueUnchanged:
 		return append(dst, p.columns[i].unavailable...), nil
 	}
-	if len(v.Text) > largeValue || bigrow.IsCut(v.Text) {
+	if len(v.Text) > largeValue || memlimit.IsCut(v.Text) {
 		if err := p.refuseLarge(i, v.Text); err != nil {
 			return dst, err
 		}
@@ -506,7 +506,7 @@ func (p *tablePlan) keyPayload(key span) span {
 
 // encodeMessage appends key and value of a logical message.
 func (r *Router) encodeMessage(c *replication.Change, b *Batch) (key, value span, err error) {
-	if bigrow.IsCut(c.Message.Content) {
+	if memlimit.IsCut(c.Message.Content) {
 		return nullSpan, nullSpan, refuseCut("the message", c.Message.Content)
 	}
 	if c.Txn != nil {

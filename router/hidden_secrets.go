@@ -9,7 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/secretname"
+	"github.com/walrelay/walrelay/internal/base/naming"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
@@ -94,21 +94,21 @@ func (r *Router) followsSecrets(oid uint32) bool {
 }
 
 func (r *Router) looksSecret(table string, c replication.Column) (bool, error) {
-	if !secretname.LooksSecret(table, c.Name, "S") { // a text would not
+	if !naming.LooksSecret(table, c.Name, "S") { // a text would not
 		return false, nil
 	}
 	t, err := r.typeOf(c.TypeOID)
 	if err != nil {
 		return false, fmt.Errorf("look up the type of column %s: %w", c.Name, err)
 	}
-	return t == nil || secretname.LooksSecret(table, c.Name, typeCategory(t.Underlying())), nil
+	return t == nil || naming.LooksSecret(table, c.Name, typeCategory(t.Underlying())), nil
 }
 
-// typeCategory returns the category of a type, as far as secretname.LooksSecret distinguishes it.
+// typeCategory returns the category of a type, as far as naming.LooksSecret distinguishes it.
 func typeCategory(t *format.Type) string {
 	switch t.OID {
 	case pgtype.UUIDOID:
-		return secretname.CategoryUUID
+		return naming.CategoryUUID
 	case pgtype.BoolOID:
 		return "B"
 	case pgtype.DateOID, pgtype.TimeOID, pgtype.TimetzOID, pgtype.TimestampOID, pgtype.TimestamptzOID:

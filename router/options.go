@@ -3,7 +3,6 @@ package router
 import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -40,7 +39,7 @@ type Options struct {
 	MessageTopic string
 	Prefix       string // {prefix} in an outbox's templates
 	// Sharing, if not nil, returns how a table shares its topic with other tables and connectors.
-	Sharing sharing.SharingFunc
+	Sharing extras.SharingFunc
 	// OthersWrite, if not nil, reports whether another connector sends other rows to the topic of a "schema.table". It
 	// is called before a truncate that would not name its connector. Route returns its error.
 	OthersWrite func(topic, table string) (bool, error)

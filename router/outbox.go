@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -142,7 +142,7 @@ func (r *Router) planMessages() error {
 func (r *Router) messageEvent(p *outbox.Plan, c *replication.Change, b *Batch) error {
 	r.scratch.Reset()
 	r.event = outbox.Event{}
-	if bigrow.IsCut(c.Message.Content) {
+	if memlimit.IsCut(c.Message.Content) {
 		return refuseCut("the message", c.Message.Content)
 	}
 	row, err := p.MessageRow(c.Message.Content)

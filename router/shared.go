@@ -5,22 +5,22 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
 
 // tableSharing is the part of a tablePlan that tells its records from those of other tables in its topic.
 type tableSharing struct {
-	sharing   sharing.Sharing
-	sourceID  []byte // the value of sharing.SharingHeader; nil for none
+	sharing   extras.Sharing
+	sourceID  []byte // the value of extras.SharingHeader; nil for none
 	keySource []byte // `,"field":"source"`, the end of each key; nil for none
 }
 
 // planSharing needs the table's key.
 func (r *Router) planSharing(p *tablePlan) (err error) {
 	if p.sharing = r.o.Sharing.Of(p.rel.Schema, p.rel.Name); p.sharing.HasHeader() {
-		p.sourceID = []byte(sharing.SharingHeaderValue(r.o.Name, p.rel.Schema, p.rel.Name))
+		p.sourceID = []byte(extras.SharingHeaderValue(r.o.Name, p.rel.Schema, p.rel.Name))
 	}
 	field := p.sharing.Field
 	if field == "" || p.key == nil {
@@ -37,19 +37,19 @@ func (r *Router) planSharing(p *tablePlan) (err error) {
 	return err
 }
 
-// putSource appends sharing.SharingHeader unless id is nil, and returns the number of new headers.
+// putSource appends extras.SharingHeader unless id is nil, and returns the number of new headers.
 func (b *Batch) putSource(id []byte) int {
 	if id == nil {
 		return 0
 	}
-	b.headers = append(b.headers, header{name: sharing.SharingHeader, value: b.put(id)})
+	b.headers = append(b.headers, header{name: extras.SharingHeader, value: b.put(id)})
 	return 1
 }
 
-// sourceID returns sharing.SharingHeader for an event or a dead letter, or nil. Routes do not apply to their topics.
+// sourceID returns extras.SharingHeader for an event or a dead letter, or nil. Routes do not apply to their topics.
 func (r *Router) sourceID(c *replication.Change) []byte {
 	if rel := c.Relation; rel != nil && r.o.Sharing.Of(rel.Schema, rel.Name).Shared {
-		return []byte(sharing.SharingHeaderValue(r.o.Name, rel.Schema, rel.Name))
+		return []byte(extras.SharingHeaderValue(r.o.Name, rel.Schema, rel.Name))
 	}
 	return nil
 }

@@ -5,33 +5,33 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/replication"
 )
 
-func sourceInKey(schema, table string) sharing.Sharing {
-	return sharing.Sharing{Shared: true, Field: "__source", Source: "shop." + schema + "." + table}
+func sourceInKey(schema, table string) extras.Sharing {
+	return extras.Sharing{Shared: true, Field: "__source", Source: "shop." + schema + "." + table}
 }
 
-func always(t sharing.Sharing) sharing.SharingFunc {
-	return func(string, string) sharing.Sharing { return t }
+func always(t extras.Sharing) extras.SharingFunc {
+	return func(string, string) extras.Sharing { return t }
 }
 
 func TestWhichTablesMayShareATopic(t *testing.T) {
-	onlyFirst := func(schema, _ string) sharing.Sharing { return sharing.Sharing{Shared: schema == "t1"} }
+	onlyFirst := func(schema, _ string) extras.Sharing { return extras.Sharing{Shared: schema == "t1"} }
 	for _, tt := range []struct {
 		name      string
-		sharing   sharing.SharingFunc
+		sharing   extras.SharingFunc
 		unwrapped bool
 		key       string // of the second table; the first has id
 		refused   string
 	}{
 		{"source in key", sourceInKey, true, "id", ""},
-		{"unique keys", always(sharing.Sharing{Shared: true}), true, "id", ""},
-		{"one source for both", always(sharing.Sharing{Shared: true, Field: "f", Source: "s"}), false, "id", "{schema}"},
-		{"a route alone", always(sharing.Sharing{Routed: true}), false, "id", "topics.shared is refuse"},
-		{"a route and other keys", always(sharing.Sharing{Routed: true}), false, "no", ""},
-		{"the same without an envelope", always(sharing.Sharing{Routed: true}), true, "no", "topics.shared is refuse"},
+		{"unique keys", always(extras.Sharing{Shared: true}), true, "id", ""},
+		{"one source for both", always(extras.Sharing{Shared: true, Field: "f", Source: "s"}), false, "id", "{schema}"},
+		{"a route alone", always(extras.Sharing{Routed: true}), false, "id", "topics.shared is refuse"},
+		{"a route and other keys", always(extras.Sharing{Routed: true}), false, "no", ""},
+		{"the same without an envelope", always(extras.Sharing{Routed: true}), true, "no", "topics.shared is refuse"},
 		{"one table is not shared", onlyFirst, false, "no", "for one of them"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestATruncateIsWithheldIfItCouldRemoveTheRowsOfOthers(t *testing.T) {
 		{name: "another connector, no envelope", others: true, unwrapped: true},
 	} {
 		o := testOptions()
-		o.Sharing, o.Unwrapped = always(sharing.Sharing{Shared: tt.shared}), tt.unwrapped
+		o.Sharing, o.Unwrapped = always(extras.Sharing{Shared: tt.shared}), tt.unwrapped
 		o.OthersWrite = func(string, string) (bool, error) { return tt.others, nil }
 		rel := &replication.Relation{
 			OID: 1, Schema: "public", Name: "t", Identity: replication.IdentityDefault,
@@ -79,7 +79,7 @@ func TestATruncateIsWithheldIfItCouldRemoveTheRowsOfOthers(t *testing.T) {
 func TestSourceInKeyInRegistryFormats(t *testing.T) {
 	eachRegistryFormat(t, func(t *testing.T, o Options, registry *fakeRegistry) {
 		o.TableTopic = mustTableTopics("all")
-		o.Sharing = func(schema, table string) sharing.Sharing {
+		o.Sharing = func(schema, table string) extras.Sharing {
 			s := sourceInKey(schema, table)
 			s.Namespace = "all"
 			return s

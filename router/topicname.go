@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/base/template"
-	"github.com/walrelay/walrelay/internal/base/topicname"
+	"github.com/walrelay/walrelay/internal/base/naming"
 )
 
 // maxTopicName is Kafka's limit, which derives from the length of file names.
@@ -42,7 +41,7 @@ func ValidTopicName(s string) error {
 		return &TopicNameError{Name: s, Reason: "it is an internal Kafka topic"}
 	}
 	for _, r := range s {
-		if !topicname.TopicAllows(r) {
+		if !naming.TopicAllows(r) {
 			return &TopicNameError{Name: s, Reason: fmt.Sprintf("Kafka does not allow the character %q, "+
 				"only letters, digits, dot, underscore and dash", r)}
 		}
@@ -92,7 +91,7 @@ func (r *Router) validEventTopic(name string) error {
 // outbox topic is never rewritten.
 func SanitizeTopic(s string) string {
 	return strings.Map(func(r rune) rune {
-		if topicname.TopicAllows(r) {
+		if naming.TopicAllows(r) {
 			return r
 		}
 		return '_'
@@ -100,9 +99,9 @@ func SanitizeTopic(s string) string {
 }
 
 // TableTopics compiles topics.table, a template over {prefix}, {schema} and {table}. Names with characters that are
-// invalid in a topic name are transliterated; see topicname.TopicSegment.
+// invalid in a topic name are transliterated; see naming.TopicSegment.
 func TableTopics(source, prefix string) (func(schema, table string) string, error) {
-	return tableTopics(source, prefix, topicname.TopicSegment)
+	return tableTopics(source, prefix, naming.TopicSegment)
 }
 
 // PlainTableTopics is like TableTopics, but replaces invalid characters with underscores, as Debezium and earlier
@@ -112,7 +111,7 @@ func PlainTableTopics(source, prefix string) (func(schema, table string) string,
 }
 
 func tableTopics(source, prefix string, word func(string) string) (func(schema, table string) string, error) {
-	t, err := template.ParseFixedTemplate(source, "prefix", "schema", "table")
+	t, err := naming.ParseFixedTemplate(source, "prefix", "schema", "table")
 	if err != nil {
 		return nil, fmt.Errorf("template %q: %w", source, err)
 	}

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/topicname"
+	"github.com/walrelay/walrelay/internal/base/naming"
 )
 
 func TestATableHasAReadableTopicOfItsOwn(t *testing.T) {
@@ -34,7 +34,7 @@ func FuzzTopicWord(f *testing.F) {
 	f.Add("\xff", "�")
 	suffix := regexp.MustCompile(`-[0-9a-f]{8}$`)
 	f.Fuzz(func(t *testing.T, a, b string) {
-		x, y := topicname.TopicSegment(a), topicname.TopicSegment(b)
+		x, y := naming.TopicSegment(a), naming.TopicSegment(b)
 		if a != b && x == y && !(suffix.MatchString(a) || suffix.MatchString(b)) {
 			t.Errorf("%q and %q both become %q", a, b, x)
 		}

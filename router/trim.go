@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -109,8 +109,8 @@ func (p *tablePlan) trimmable(row replication.Tuple) (columns []int) {
 	for i, v := range row {
 		switch c := &p.columns[i]; {
 		case !c.showsValue() || slices.Contains(p.key, i):
-		case bigrow.IsCut(v.Text):
-			sizes[i] = bigrow.ParseCut(v.Text).Size
+		case memlimit.IsCut(v.Text):
+			sizes[i] = memlimit.ParseCut(v.Text).Size
 		case c.mask != nil && v.Kind == replication.ValueText: // the size of the hidden value must not show
 			masked, _ := c.mask.AppendText(nil, v.Text)
 			sizes[i] = len(masked)

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -113,7 +113,7 @@ func TestASlowWholeReadEndsOnceAndWhole(t *testing.T) {
 			for pieces, last := 0, false; !last; pieces++ {
 				if pieces == c.pieces { // the session outlives both timeouts without another fetch
 					s.WaitValue("t", fmt.Sprintf("SELECT count(*) > 0"+lockers+" AND now() - query_start > '%d ms'",
-						2*pgsession.AbandonedAfter.Milliseconds()/timeScale))
+						2*postgres.AbandonedAfter.Milliseconds()/timeScale))
 				}
 				piece := s.next()
 				if piece.Err != nil || piece.Broken {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // checkCondition has the server parse Order.Where, and fails unless it is a single condition. That of a request comes
@@ -22,7 +22,7 @@ func (w *reader) checkCondition(o *Order, at tableRef) error {
 			Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: "22021", Message: "the condition has a NUL character",
 		}, o, at, true)
 	}
-	for _, form := range sqlcond.ConditionForms() {
+	for _, form := range postgres.ConditionForms() {
 		sql := "SELECT 1 FROM " + at.from() + form[0] + o.Where + form[1]
 		if _, err := w.conn.PgConn().Prepare(w.ctx, "", sql, nil); err != nil { // this rejects several statements
 			return w.classify(err, o, at, true)

@@ -5,7 +5,8 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// This file does for the backlog of an outbox what internal/relay/loop_ahead.go and internal/capture/beginnings.go do.
+// This file does for the backlog of an outbox what internal/relay/loop_ahead.go and
+// internal/tables/capture/beginnings.go do.
 
 // backlogMerger is the part of a Merger that they use.
 type backlogMerger interface {

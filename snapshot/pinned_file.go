@@ -11,7 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/walrelay/walrelay/internal/base/spool"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -19,7 +19,7 @@ import (
 const maxKeyFiles = 1 << 30
 
 var errKeyFilesFull = fmt.Errorf("they exceed %d MiB, or %d MiB if TMPDIR is in memory",
-	maxKeyFiles>>20, spool.SpoolMemory>>20)
+	maxKeyFiles>>20, memlimit.SpoolMemory>>20)
 
 // keyFile holds the pinned keys of a range, compressed, in a temporary file. It is written once and then read once.
 type keyFile struct {
@@ -27,7 +27,7 @@ type keyFile struct {
 	count int
 	last  []string // the key after which the next ones follow
 
-	spool   *spool.Spool
+	spool   *memlimit.Spool
 	used    *atomic.Int64 // by all files
 	limit   int64         // of used
 	release func()
@@ -38,8 +38,8 @@ type keyFile struct {
 }
 
 func newKeyFile(shape Shape, after []string, used *atomic.Int64) (*keyFile, error) {
-	s := &spool.Spool{}
-	f := &keyFile{shape: shape, last: after, spool: s, used: used, limit: spool.SpoolLimit(maxKeyFiles)}
+	s := &memlimit.Spool{}
+	f := &keyFile{shape: shape, last: after, spool: s, used: used, limit: memlimit.SpoolLimit(maxKeyFiles)}
 	f.release = sync.OnceFunc(func() {
 		used.Add(-s.Size())
 		s.Close()

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -82,7 +82,7 @@ func (w *reader) connect() error {
 	}
 	conn, err := open(w.ctx, nameReader, func(c *pgconn.Config) {
 		c.BuildFrontend = func(r io.Reader, out io.Writer) *pgproto3.Frontend {
-			w.wire = newWire(bigrow.NewRowReader(r, bigrow.RowLimit))
+			w.wire = newWire(memlimit.NewRowReader(r, memlimit.RowLimit))
 			return pgproto3.NewFrontend(w.wire, out)
 		}
 		// Limit the load on the source to one process per chunk. JIT compilation would take longer than the read.

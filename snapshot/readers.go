@@ -11,7 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -79,7 +79,7 @@ func NewReaders(ctx context.Context, o ReaderOptions) *Readers {
 		o: o, done: ctx.Done(), stop: stop, orders: make(chan *Order, n*ordersPerReader), chunks: make(chan *Chunk, n),
 		shapes: map[uint32]*replication.Relation{}, refs: map[uint32]tableRef{}, sizes: map[uint32]float64{},
 		locked: map[uint32]connect.LogLimiter{}, failed: map[*reader]bool{}, setbacks: map[uint32]int{},
-		keepAlive: pgsession.AbandonedAfter / 4,
+		keepAlive: postgres.AbandonedAfter / 4,
 	}
 	for range n {
 		r.wg.Add(1)
@@ -154,7 +154,7 @@ func (r *Readers) work(ctx context.Context) {
 			return
 		case <-idle.C:
 			w.disconnect()
-		case <-pgsession.Wanted(cmp.Or(w.primary, w.conn)):
+		case <-postgres.Wanted(cmp.Or(w.primary, w.conn)):
 			w.disconnect()
 		case o := <-r.orders:
 			w.executeWithRetry(o)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 )
 
 // chunksInFlight returns the number of chunks in memory or being read.
@@ -26,7 +26,7 @@ func (m *Merger) chunksInFlight() int {
 func (m *Merger) holdsLargeRow() bool {
 	for _, t := range m.active {
 		for _, c := range t.chunks {
-			if int64(c.Rows.Bytes()) > m.o.ChunkBytes+bigrow.LargeRow {
+			if int64(c.Rows.Bytes()) > m.o.ChunkBytes+memlimit.LargeRow {
 				return true
 			}
 		}

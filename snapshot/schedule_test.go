@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/replication"
 )
 
 func TestNoMoreIsReadWhileALargeRowWaits(t *testing.T) {
 	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", Identity: true}, {Name: "big"}}}
 	now := time.Unix(1000, 0)
-	for size, waits := range map[int]bool{2 << 20: false, 2<<20 + bigrow.LargeRow: true} {
+	for size, waits := range map[int]bool{2 << 20: false, 2<<20 + memlimit.LargeRow: true} {
 		m := NewMerger(Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 2}, 100)
 		m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: checkpoint.TablePending})
 		for _, kind := range []OrderKind{OrderPlan, OrderRange} {

@@ -42,7 +42,7 @@ func sendInTransaction[T any](w *reader, to chan<- T, v T) error {
 	}
 }
 
-// keepAlive shows the server that the reader only waits, and is not frozen. See pgsession.AbandonedAfter.
+// keepAlive shows the server that the reader only waits, and is not frozen. See postgres.AbandonedAfter.
 func (w *reader) keepAlive() error {
 	if time.Since(w.lastSync) < w.r.keepAlive {
 		return nil

@@ -232,7 +232,7 @@ func (t *table) stored() checkpoint.TableProgress {
 	}
 	if p.Again = nil; p.State == checkpoint.TableReading && !p.Whole {
 		if onlyCompletes := t.resumed && len(p.Ranges) == 0 && p.Request == nil; !onlyCompletes {
-			p.Key, p.Rows = nil, 0 // see policy.LostKeys
+			p.Key, p.Rows = nil, 0 // see tablestate.LostKeys
 		}
 		p.State, p.Ranges, p.Pages, p.Newest, p.Ranks = checkpoint.TablePending, nil, nil, "", nil
 	}

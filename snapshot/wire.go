@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/spool"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 )
 
 // wireBuffer is the size of a socket read. The frontend alone would read 8 KiB, one system call per 40 rows.
@@ -30,10 +30,10 @@ const maxReadAhead = 1 << 30
 // usual, but it allocates and copies nothing per row.
 type wire struct {
 	socket *bufio.Reader
-	ahead  spool.Spool   // see readAhead
-	r      *bufio.Reader // of ahead, and at its end socket again
-	pass   int           // bytes of the current message still to pass to pgconn
-	sink   *sink         // nil: pass everything to pgconn
+	ahead  memlimit.Spool // see readAhead
+	r      *bufio.Reader  // of ahead, and at its end socket again
+	pass   int            // bytes of the current message still to pass to pgconn
+	sink   *sink          // nil: pass everything to pgconn
 }
 
 func newWire(r io.Reader) *wire {
@@ -47,7 +47,7 @@ func (w *wire) readAhead() error {
 	if w.r != w.socket {
 		return nil
 	}
-	for limit, kind := spool.SpoolLimit(maxReadAhead), byte(0); kind != ready && w.ahead.Size() < limit; {
+	for limit, kind := memlimit.SpoolLimit(maxReadAhead), byte(0); kind != ready && w.ahead.Size() < limit; {
 		head, err := w.socket.Peek(headerSize)
 		if err != nil {
 			return err

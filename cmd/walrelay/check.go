@@ -13,12 +13,11 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/textfile"
 	"github.com/walrelay/walrelay/internal/command/check"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
-	"github.com/walrelay/walrelay/internal/wiring"
+	"github.com/walrelay/walrelay/internal/relay/polling"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -229,7 +228,7 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		}
 		writer = replication.NewConnector(dsn.Reveal(), app)
 	}
-	sql, err := textfile.ReadTextFile(f.migration, textfile.LargeFile)
+	sql, err := config.ReadTextFile(f.migration, config.LargeFile)
 	if err != nil {
 		return o, fmt.Errorf("--migration: %w", err)
 	}

@@ -15,13 +15,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/textfile"
 	"github.com/walrelay/walrelay/internal/command/check"
+	"github.com/walrelay/walrelay/internal/command/credentials"
 	"github.com/walrelay/walrelay/internal/command/sandbox"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/connector/credentials"
 )
 
 // commandExit is an exit code that needs no further message, such as that of the user's command.
@@ -89,7 +88,7 @@ func validateDevArgs(cmd *cobra.Command, args []string) error {
 func (a *app) dev(ctx context.Context, o sandbox.Options, paths []string) (err error) {
 	for _, path := range paths {
 		a.configFile = path // for the list of its problems
-		text, err := textfile.ReadRawFile(path, textfile.LargeFile)
+		text, err := config.ReadRawFile(path, config.LargeFile)
 		if err != nil {
 			return connector.Usagef("-c: %w; give the path of a readable YAML file, and write a command after --", err)
 		}

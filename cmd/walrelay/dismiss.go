@@ -10,14 +10,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/request"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/polling"
-	"github.com/walrelay/walrelay/internal/tablestate"
+	"github.com/walrelay/walrelay/internal/relay/polling"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // dismissFlags are the argument and the flags of the dismiss command.

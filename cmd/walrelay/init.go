@@ -17,11 +17,10 @@ import (
 	"golang.org/x/term"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/textfile"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/command/scaffold"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 type initFlags struct {
@@ -209,7 +208,7 @@ func (a *app) draft(ctx context.Context, f *initFlags) (d scaffold.Draft, passwo
 // nameIn returns the connector's name in a file that --force replaces. A missing or invalid file has none.
 func nameIn(file string) string {
 	var c struct{ Name string }
-	if text, err := textfile.ReadRawFile(file, textfile.LargeFile); err != nil || yaml.Unmarshal(text, &c) != nil {
+	if text, err := config.ReadRawFile(file, config.LargeFile); err != nil || yaml.Unmarshal(text, &c) != nil {
 		return ""
 	}
 	return c.Name

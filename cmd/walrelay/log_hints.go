@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 )
 
 // remedyField matches a field of a log line that holds a remedy. No value can imitate it, because JSON escapes quotes.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 )
 
 // gcPercent is the default for GOGC. Most of the heap is reused buffers, which are cheap to scan. So collecting
@@ -27,7 +27,7 @@ func main() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
-	if err := errors.Join(killpoint.ArmKill(os.Getenv(killpoint.KillEnv)), limitTmp(os.Getenv(tmpLimitEnv))); err != nil {
+	if err := errors.Join(testhook.ArmKill(os.Getenv(testhook.KillEnv)), limitTmp(os.Getenv(tmpLimitEnv))); err != nil {
 		_, _ = fmt.Fprintf(os.Stderr, "walrelay: %v\n", err)
 		os.Exit(exitUsage)
 	}

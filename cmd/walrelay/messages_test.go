@@ -16,23 +16,21 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/relay"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
-	"github.com/walrelay/walrelay/internal/repair/audit"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/tablestate"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/audit"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/survey"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -46,12 +44,12 @@ func serverProblem(code, message string) problem.Problem {
 }
 
 func waitingPayment(id string) []problem.Problem {
-	event := &waiting.WaitError{FailedEvent: extras.FailedEvent{
+	event := &undelivered.WaitError{FailedEvent: extras.FailedEvent{
 		Outbox: "public.outbox", ID: id, Position: "0000000001A2B3C8-0000000003", Reason: "route",
 		Why:     "topic shop.payment does not exist and topics.create is false",
 		Command: "kafka-topics.sh --bootstrap-server HOST:PORT --create --topic shop.payment --partitions 6",
 	}}
-	board, began := waiting.NewWaitBoard(nil, zerolog.Nop()), time.Unix(0, 0)
+	board, began := undelivered.NewWaitBoard(nil, zerolog.Nop()), time.Unix(0, 0)
 	board.Set(event, replication.WAL{Now: began}, began)
 	board.Set(event, replication.WAL{Now: began.Add(time.Hour), End: 2 << 30, Retained: 2 << 30, Limit: 20 << 30}, began)
 	return board.Status().Problems()
@@ -90,7 +88,7 @@ func missingSlot() error {
 
 // builtProblems come from the functions that the connector calls.
 func builtProblems() []problem.Problem {
-	var stall phase.Stall
+	var stall connector.Stall
 	stall.Delivering(time.Now().Add(-time.Minute))
 	stalled, _ := stall.Wait(time.Now(), "confirmed", func(time.Time) string { return "dial tcp 10.0.0.7:9092: connection refused" })
 	_, rest, _ := strings.Cut(stalled.Problem, ":") // the duration comes from the real clock
@@ -206,15 +204,15 @@ func TestEveryProblemCodeHasAnExample(t *testing.T) {
 
 func TestTheFirstLineSaysThatNothingIsDelivered(t *testing.T) {
 	for _, tt := range []struct {
-		phase phase.Phase
+		phase connector.Phase
 		code  problem.Code
 		want  string
 	}{
-		{phase.PhaseStreaming, problem.KafkaUnreachable, "not delivering: waiting for Kafka"},
-		{phase.PhasePolling, problem.KafkaUnreachable, "not delivering: waiting for Kafka"},
-		{phase.PhaseStreaming, problem.SourceUnreachable, "not delivering: waiting for PostgreSQL"},
-		{phase.PhaseRetrying, problem.KafkaUnreachable, "retrying for 3.0 h"},
-		{phase.PhaseStreaming, problem.OutboxMarks, "streaming for 3.0 h"},
+		{connector.PhaseStreaming, problem.KafkaUnreachable, "not delivering: waiting for Kafka"},
+		{connector.PhasePolling, problem.KafkaUnreachable, "not delivering: waiting for Kafka"},
+		{connector.PhaseStreaming, problem.SourceUnreachable, "not delivering: waiting for PostgreSQL"},
+		{connector.PhaseRetrying, problem.KafkaUnreachable, "retrying for 3.0 h"},
+		{connector.PhaseStreaming, problem.OutboxMarks, "streaming for 3.0 h"},
 	} {
 		s := statusOutput{Status: relay.Status{Phase: tt.phase, Since: time.Now()}}
 		s.Describe([]problem.Problem{{Code: tt.code, Text: "it failed"}}, s.Since)

@@ -16,14 +16,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/textfile"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/command/migrate"
+	"github.com/walrelay/walrelay/internal/command/wiring"
+	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/relay"
-	"github.com/walrelay/walrelay/internal/wiring"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -129,11 +129,11 @@ func (m *migration) readFiles() error {
 	m.exists, m.configFile = err == nil || m.back || m.configFile != "", cmp.Or(m.configFile, m.out)
 	var worker []byte
 	if m.worker != "" {
-		if worker, err = textfile.ReadTextFile(m.worker, textfile.Medium); err != nil {
+		if worker, err = config.ReadTextFile(m.worker, config.Medium); err != nil {
 			return fmt.Errorf("--worker: %w", err)
 		}
 	}
-	text, err := textfile.ReadTextFile(m.connector, textfile.Medium)
+	text, err := config.ReadTextFile(m.connector, config.Medium)
 	if err == nil {
 		m.in.Connector, err = migrate.ParseConnector(string(text), string(worker))
 	}

@@ -9,13 +9,12 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/walrelay/walrelay/internal/command/credentials"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/connector/credentials"
-	"github.com/walrelay/walrelay/internal/observe/admin"
-	"github.com/walrelay/walrelay/internal/observe/statuspage"
-	"github.com/walrelay/walrelay/internal/observe/tracing"
 	"github.com/walrelay/walrelay/internal/relay"
+	"github.com/walrelay/walrelay/internal/relay/admin"
+	"github.com/walrelay/walrelay/internal/relay/tracing"
 )
 
 // pageRecords is the number of records that the status page shows.
@@ -24,7 +23,7 @@ const pageRecords = 20
 // observers connects the status page and the traces to a connector.
 type observers struct {
 	configFile string // for the commands on the page
-	events     statuspage.Events
+	events     admin.Events
 	tracer     *tracing.Tracer // nil if tracing is off
 }
 
@@ -57,7 +56,7 @@ type tailFunc func(ctx context.Context, names []string, w io.Writer) error
 // serveAdmin is admin.Run with the status page.
 func (w *observers) serveAdmin(ctx context.Context, r *reloader, o admin.Options) error {
 	info, _ := debug.ReadBuildInfo()
-	page := statuspage.NewPage(statuspage.PageOptions{
+	page := admin.NewPage(admin.PageOptions{
 		Version: versionLine(version, info), Status: o.Status, Metrics: o.Gatherer, Events: &w.events,
 		ConfigFile: w.configFile, Protected: !o.Token.IsZero(),
 		Audited: func() bool { return r.current.Load().audited },

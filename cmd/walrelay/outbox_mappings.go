@@ -7,14 +7,14 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/routing/mapping"
+	"github.com/walrelay/walrelay/router/bindings"
 )
 
 // mappingsTimeout limits how long outbox clean waits for Kafka, which it can do without.
 const mappingsTimeout = 10 * time.Second
 
 // storedMappings returns a function for outbox.Config.Mappings.
-func storedMappings(ctx context.Context, o connector.Spec, polls bool, log zerolog.Logger) func() *mapping.Mappings {
+func storedMappings(ctx context.Context, o connector.Spec, polls bool, log zerolog.Logger) func() *bindings.Mappings {
 	if polls && !o.EventsWait { // such a connector stores nothing
 		return nil
 	}
@@ -25,7 +25,7 @@ func storedMappings(ctx context.Context, o connector.Spec, polls bool, log zerol
 	return book.Copy
 }
 
-func loadMappings(ctx context.Context, o connector.Spec) (*mapping.Mappings, error) {
+func loadMappings(ctx context.Context, o connector.Spec) (*bindings.Mappings, error) {
 	ctx, cancel := context.WithTimeout(ctx, mappingsTimeout)
 	defer cancel()
 	k, err := o.OpenKafka(ctx)
@@ -34,5 +34,5 @@ func loadMappings(ctx context.Context, o connector.Spec) (*mapping.Mappings, err
 	}
 	defer k.Close()
 	stored, err := k.Store.LoadMappings(ctx)
-	return mapping.NewMappings(stored), err
+	return bindings.NewMappings(stored), err
 }

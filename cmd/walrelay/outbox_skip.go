@@ -9,14 +9,14 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/request"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/polling"
-	"github.com/walrelay/walrelay/internal/wiring"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/relay/polling"
 )
 
 type skipFlags struct {
@@ -51,7 +51,7 @@ func newOutboxSkipCommand(a *app) *cobra.Command {
 }
 
 func (a *app) skipEvent(ctx context.Context, f skipFlags) error {
-	if f.event != "" && !waiting.IsSkipToken(f.event) {
+	if f.event != "" && !undelivered.IsSkipToken(f.event) {
 		return &exitError{exitUsage, fmt.Errorf("--event %q is no token: copy it from the command that the status "+
 			"or the log shows, or leave the flag out", f.event)}
 	}
@@ -78,7 +78,7 @@ func (a *app) skipEvent(ctx context.Context, f skipFlags) error {
 			return err
 		}
 	}
-	result, err := applySkip(ctx, c, waiting.Skip{Token: event.Token, All: f.all, Send: f.send})
+	result, err := applySkip(ctx, c, undelivered.Skip{Token: event.Token, All: f.all, Send: f.send})
 	if err == nil {
 		_, err = fmt.Fprintln(a.stdout, result)
 	}
@@ -87,14 +87,14 @@ func (a *app) skipEvent(ctx context.Context, f skipFlags) error {
 
 // skipQuestion says what the command will do to an event with this reason, which is empty if it is unknown.
 func skipQuestion(reason string, f skipFlags) (string, error) {
-	switch copies := waiting.IsCopy(reason); {
+	switch copies := undelivered.IsCopy(reason); {
 	case f.send && !copies && reason != "":
 		return "", &exitError{exitUsage, errors.New("--send is for rows that may be copies, and this event cannot be " +
 			"delivered: remove its cause, or leave the flag out")}
 	case f.send:
-		return "Send " + waiting.CopiedRows(reason, f.all) + " as new events?", nil
+		return "Send " + undelivered.CopiedRows(reason, f.all) + " as new events?", nil
 	case copies:
-		return "Leave out " + waiting.CopiedRows(reason, f.all) + "?", nil
+		return "Leave out " + undelivered.CopiedRows(reason, f.all) + "?", nil
 	case f.all:
 		return "Skip this event, and all written so far with the same outbox, reason and topic?", nil
 	case reason == "":
@@ -104,7 +104,7 @@ func skipQuestion(reason string, f skipFlags) (string, error) {
 }
 
 // findWaitingEvent asks the connector. If that has no answer, the token of --event is enough.
-func findWaitingEvent(ctx context.Context, c config.Config, f skipFlags) (*waiting.WaitingEvent, error) {
+func findWaitingEvent(ctx context.Context, c config.Config, f skipFlags) (*undelivered.WaitingEvent, error) {
 	var s statusOutput
 	addr, err := adminURL(f.addr, c.Admin.Listen)
 	if err == nil {
@@ -114,7 +114,7 @@ func findWaitingEvent(ctx context.Context, c config.Config, f skipFlags) (*waiti
 	case err != nil && f.event == "":
 		return nil, fmt.Errorf("find the waiting event: %w; use --addr, or --event with the token from the log", err)
 	case err != nil:
-		return &waiting.WaitingEvent{Token: f.event, Text: fmt.Sprintf("event %s; its details are unknown: %v", f.event, err)}, nil
+		return &undelivered.WaitingEvent{Token: f.event, Text: fmt.Sprintf("event %s; its details are unknown: %v", f.event, err)}, nil
 	case e == nil:
 		return nil, fmt.Errorf("no event waits at %s (phase %s), so nothing was done", addr, s.Phase)
 	case f.event != "" && f.event != e.Token:
@@ -124,7 +124,7 @@ func findWaitingEvent(ctx context.Context, c config.Config, f skipFlags) (*waiti
 }
 
 // applySkip returns the result for the operator.
-func applySkip(ctx context.Context, c config.Config, skip waiting.Skip) (string, error) {
+func applySkip(ctx context.Context, c config.Config, skip undelivered.Skip) (string, error) {
 	o, err := wiring.Relay(c, zerolog.Nop(), nil)
 	if err != nil {
 		return "", err

@@ -16,13 +16,12 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/request"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
-	"github.com/walrelay/walrelay/internal/verify"
-	"github.com/walrelay/walrelay/internal/wiring"
+	"github.com/walrelay/walrelay/internal/relay/polling"
+	"github.com/walrelay/walrelay/internal/tables/verify"
 )
 
 // deadEvents finds and settles the undelivered events of some outboxes, or of all.
@@ -134,8 +133,8 @@ func sendUndelivered(ctx context.Context, o verify.Options, report *verify.Repor
 
 // askWaitingEvent returns a function that asks the connector for the event at which it waits. The result is nil if
 // there is none, or no answer.
-func askWaitingEvent(c config.Config) func(context.Context) *waiting.WaitingEvent {
-	return func(ctx context.Context) *waiting.WaitingEvent {
+func askWaitingEvent(c config.Config) func(context.Context) *undelivered.WaitingEvent {
+	return func(ctx context.Context) *undelivered.WaitingEvent {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		event, _ := findWaitingEvent(ctx, c, skipFlags{}) // the caller names both possibilities then

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sr/srfake"
 
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
-	"github.com/walrelay/walrelay/internal/routing/registry"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/registry"
 	"github.com/walrelay/walrelay/router/schema"
 )
 

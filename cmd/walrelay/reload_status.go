@@ -12,9 +12,9 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/observe/phase"
-	"github.com/walrelay/walrelay/internal/polling"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/relay"
+	"github.com/walrelay/walrelay/internal/relay/polling"
 )
 
 // This file adds to the status how the file differs from the configuration in effect.
@@ -72,7 +72,7 @@ func (r *reloader) report() problem.Report {
 }
 
 // problemsGauge returns the metric that counts the problems in status. Registering it needs a current connector.
-func (r *reloader) problemsGauge() prometheus.Collector { return phase.ProblemsGauge(r.report) }
+func (r *reloader) problemsGauge() prometheus.Collector { return connector.ProblemsGauge(r.report) }
 
 // ready is that of the current connector, unless the reloader has a problem that makes it unready.
 func (r *reloader) ready() (role string, err error) {

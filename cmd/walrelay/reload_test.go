@@ -15,13 +15,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/observe/phase"
-	"github.com/walrelay/walrelay/internal/polling"
-	"github.com/walrelay/walrelay/internal/wiring"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/relay/polling"
 )
 
 func TestAReloadThatFailsToStartIsUndone(t *testing.T) {
@@ -153,7 +153,7 @@ func TestTheStatusFailsWhileTheFileIsNotInEffect(t *testing.T) {
 	if err := errors.Join(err, logErr); err != nil {
 		t.Fatal(err)
 	}
-	standby := &instance{ready: func() (string, error) { return phase.RoleStandby, nil }}
+	standby := &instance{ready: func() (string, error) { return connector.RoleStandby, nil }}
 	r := &reloader{
 		log: log, logs: logs, metrics: newReloadMetrics(prometheus.NewRegistry()),
 		build: func(config.Config, *instance) (*instance, error) { return standby, nil },

@@ -17,18 +17,17 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/base/pollhold"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/command/check"
+	"github.com/walrelay/walrelay/internal/command/credentials"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/connector/credentials"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/observe/admin"
-	"github.com/walrelay/walrelay/internal/observe/series"
-	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/internal/relay"
-	tablerepair "github.com/walrelay/walrelay/internal/repair"
-	"github.com/walrelay/walrelay/internal/wiring"
+	"github.com/walrelay/walrelay/internal/relay/admin"
+	"github.com/walrelay/walrelay/internal/relay/polling"
+	tablerepair "github.com/walrelay/walrelay/internal/tables/repair"
 )
 
 // newRunCommand returns the run command, which runs the connector.
@@ -165,7 +164,7 @@ func (a *app) newInstance(
 ) (*instance, error) {
 	creds, registry := credentials.New(c, log), prometheus.NewRegistry()
 	registry.MustRegister(creds, buildInfo())
-	tables := series.NewTableSeries(registry)
+	tables := relay.NewTableSeries(registry)
 	o, err := wiring.RelayWith(creds, c, log, tables)
 	if err != nil {
 		return nil, err
@@ -176,8 +175,8 @@ func (a *app) newInstance(
 	if o.Intervals, err = relay.Speedup(speedup); err != nil {
 		return nil, err
 	}
-	hold, _ := a.env(pollhold.PollHoldEnv)
-	o.Intervals.CatalogHold = pollhold.PollHold(hold)
+	hold, _ := a.env(testhook.PollHoldEnv)
+	o.Intervals.CatalogHold = testhook.PollHold(hold)
 	watch.attach(&o)
 	o.Series, o.Kafka.Hooks = tables, kafka.ClientMetrics(tables)
 	o.Producer.Client.Hooks = o.Kafka.Hooks

@@ -6,9 +6,9 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
+	"github.com/walrelay/walrelay/internal/command/credentials"
 	"github.com/walrelay/walrelay/internal/command/reset"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/connector/credentials"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -11,13 +11,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/command/request"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
-	"github.com/walrelay/walrelay/internal/wiring"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // snapshotFlags are the flags of the snapshot command.
@@ -135,7 +135,7 @@ type requestOutput struct {
 	Warning string `json:"warning,omitempty"`
 }
 
-func newRequestOutput(c config.Config, shares sharing.SharingFunc, r checkpoint.Request, offset int64) requestOutput {
+func newRequestOutput(c config.Config, shares extras.SharingFunc, r checkpoint.Request, offset int64) requestOutput {
 	out := requestOutput{
 		Request: r.ID, Tables: r.Tables, Replace: r.Replace, Topic: c.Kafka.CheckpointTopic, Offset: offset,
 	}
@@ -148,7 +148,7 @@ func newRequestOutput(c config.Config, shares sharing.SharingFunc, r checkpoint.
 			"so rows that no longer exist get deletes after the read, if they have a key; " +
 			"see docs/how-to/tenants-and-shards.md#what-a-shared-topic-changes"
 	}
-	if out.Warning != "" && policy.KeepsRows(wiring.SkippedOps(c.Source.Skip)) {
+	if out.Warning != "" && tablestate.KeepsRows(wiring.SkippedOps(c.Source.Skip)) {
 		out.Warning = "no truncate is sent, and source.skip rules out deletes in its place, so rows that no longer exist " +
 			"stay in the topic; see docs/how-to/hide-data.md#skip-operations"
 	}
@@ -163,7 +163,7 @@ func newRequestOutput(c config.Config, shares sharing.SharingFunc, r checkpoint.
 }
 
 // sharedTables returns those of tables whose topics other tables may write to.
-func sharedTables(shares sharing.SharingFunc, tables []string) []string {
+func sharedTables(shares extras.SharingFunc, tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(tables), func(name string) bool {
 		schema, table, _ := strings.Cut(name, ".")
 		return !shares.Of(schema, table).Shared

@@ -19,14 +19,14 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/base/units"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/observe/phase"
-	"github.com/walrelay/walrelay/internal/polling"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/relay"
-	"github.com/walrelay/walrelay/internal/wiring"
+	"github.com/walrelay/walrelay/internal/relay/polling"
 )
 
 type statusFlags struct {
@@ -120,7 +120,7 @@ func (a *app) status(ctx context.Context, f statusFlags, addr string) error {
 	if err != nil {
 		return err
 	}
-	if phase.Ready(s.Phase, s.Problems) != nil { // the output has the reason
+	if connector.Ready(s.Phase, s.Problems) != nil { // the output has the reason
 		return fmt.Errorf("connector %s is not ready, or has a problem", s.Name)
 	}
 	return nil
@@ -268,25 +268,25 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 		doing, since = blockedByEvent, e.Since
 	}
 	if !since.IsZero() {
-		doing += " for " + units.Duration(now.Sub(since))
+		doing += " for " + wording.Duration(now.Sub(since))
 	}
 	line(cmp.Or(s.Name, "walrelay"), "%s: %s", s.verdict(), doing)
 	rows.addProblems(s.Details, false)
 	switch {
 	case s.Mode != "":
-		line("lag", "%s (oldest pending row)", units.Duration(seconds(s.LagSeconds)))
-	case s.Phase == phase.PhaseStopped && s.Position != "" && s.Confirmed != "":
-		line("lag", "%s", units.Bytes(s.LagBytes))
-	case s.Phase == phase.PhaseStopped:
-	case s.Phase == phase.PhaseStandby:
+		line("lag", "%s (oldest pending row)", wording.Duration(seconds(s.LagSeconds)))
+	case s.Phase == connector.PhaseStopped && s.Position != "" && s.Confirmed != "":
+		line("lag", "%s", wording.Bytes(s.LagBytes))
+	case s.Phase == connector.PhaseStopped:
+	case s.Phase == connector.PhaseStandby:
 		line("lag", "reported by the streaming instance")
-	case s.Phase != phase.PhaseStreaming && s.Phase != phase.PhaseStopping:
+	case s.Phase != connector.PhaseStreaming && s.Phase != connector.PhaseStopping:
 		line("lag", "unknown: nothing is being delivered; committed changes have waited for at most %s",
-			units.Duration(seconds(s.LagSeconds)))
+			wording.Duration(seconds(s.LagSeconds)))
 	default:
-		line("lag", "%s, %s; caught up: %s", units.Bytes(s.LagBytes), units.Duration(seconds(s.LagSeconds)), s.caughtUp())
-		line("rates", "%s/s of WAL written, %s/s delivered, %.0f records/s", units.Bytes(int64(s.Produced)),
-			units.Bytes(int64(s.Consumed)), s.RecordRate)
+		line("lag", "%s, %s; caught up: %s", wording.Bytes(s.LagBytes), wording.Duration(seconds(s.LagSeconds)), s.caughtUp())
+		line("rates", "%s/s of WAL written, %s/s delivered, %.0f records/s", wording.Bytes(int64(s.Produced)),
+			wording.Bytes(int64(s.Consumed)), s.RecordRate)
 	}
 	if s.Position != "" || s.Confirmed != "" {
 		line("position", "%s in Kafka, %s confirmed to PostgreSQL", cmp.Or(s.Position, "none"),
@@ -295,17 +295,17 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 	switch {
 	case s.Mode != "":
 		line("published", "%d records since the start", s.Records)
-	case s.Phase != phase.PhaseStopped:
+	case s.Phase != connector.PhaseStopped:
 		line("delivered", "%d records, %d transactions since the start", s.Records, s.Transactions)
 	}
 	if s.DeadLetters > 0 {
 		line("dead letters", "%d since the start; see %s", s.DeadLetters, problem.RunbookURL+"walrelaydeadletters")
 	}
 	if s.Slot != "" && s.Confirmed != "" {
-		line("slot", "%s retains %s of WAL", s.Slot, units.Bytes(s.RetainedWAL))
+		line("slot", "%s retains %s of WAL", s.Slot, wording.Bytes(s.RetainedWAL))
 	}
 	if s.Spilled > 0 {
-		line("spill", "the server has written %s of large transactions to its disk", units.Bytes(s.Spilled))
+		line("spill", "the server has written %s of large transactions to its disk", wording.Bytes(s.Spilled))
 	}
 	if s.LastReload != nil {
 		line("last reload", "%s", s.LastReload)
@@ -323,7 +323,7 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 			oldest := r.OldestTime.Add(time.Second - 1) // rounded up, because replay refuses an earlier time
 			since = " (" + oldest.UTC().Format(time.RFC3339) + ")"
 		}
-		line("replay", "back to %s%s; %s retains %s of WAL", r.OldestLSN, since, r.Slot, units.Bytes(r.Retained))
+		line("replay", "back to %s%s; %s retains %s of WAL", r.OldestLSN, since, r.Slot, wording.Bytes(r.Retained))
 		if r.Reach != nil {
 			line("reach", "%s", r.Reach)
 		}
@@ -333,7 +333,7 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 			continue
 		}
 		line("outbox", "%s: %d rows pending, the oldest for %s", o.Table, o.Pending,
-			units.Duration(seconds(o.OldestSeconds)))
+			wording.Duration(seconds(o.OldestSeconds)))
 	}
 	s.writeSnapshot(line)
 	if s.AuditProgress != "" {
@@ -350,7 +350,7 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 // verdict agrees with the exit code.
 func (s *statusOutput) verdict() string {
 	switch {
-	case phase.Ready(s.Phase, s.Problems) != nil:
+	case connector.Ready(s.Phase, s.Problems) != nil:
 		return "NOT OK"
 	case len(s.Details) > 0, s.DeadLetters > 0, s.LagSeconds > lagWarning:
 		return "needs attention"
@@ -361,10 +361,10 @@ func (s *statusOutput) verdict() string {
 const blockedByEvent = "blocked by an event"
 
 // awaitedServer returns the server that does not answer a leader, or "". The phase stays until the session gives up.
-func awaitedServer(p phase.Phase, details []problem.Problem) string {
+func awaitedServer(p connector.Phase, details []problem.Problem) string {
 	servers := map[problem.Code]string{problem.KafkaUnreachable: "Kafka", problem.SourceUnreachable: "PostgreSQL"}
 	for _, d := range details {
-		if servers[d.Code] != "" && phase.RoleOf(p) == phase.RoleLeader {
+		if servers[d.Code] != "" && connector.RoleOf(p) == connector.RoleLeader {
 			return servers[d.Code]
 		}
 	}
@@ -381,7 +381,7 @@ func (s *statusOutput) writeSnapshot(line func(label, format string, args ...any
 	}
 	left := ""
 	if n.Left != nil {
-		left = ", " + units.Duration(seconds(*n.Left)) + " left"
+		left = ", " + wording.Duration(seconds(*n.Left)) + " left"
 	}
 	if n.WaitingFor != "" {
 		left += "; waiting for: " + n.WaitingFor
@@ -431,7 +431,7 @@ func (s *statusOutput) caughtUp() string {
 	case s.LagBytes == 0:
 		return "yes"
 	default:
-		return "in " + units.Duration(seconds(v))
+		return "in " + wording.Duration(seconds(v))
 	}
 }
 

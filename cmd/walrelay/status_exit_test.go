@@ -13,31 +13,31 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/observe/admin"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/relay/admin"
 )
 
 // As a container health check, status needs only the address. Its exit code shows whether the connector works.
 func TestTheExitCodeOfStatusIsAHealthCheck(t *testing.T) {
 	for _, tt := range []struct {
-		phase    phase.Phase
+		phase    connector.Phase
 		problems []string
 		works    bool
 		ready    bool // in spite of the problems
 	}{
-		{phase.PhaseStreaming, nil, true, true}, {phase.PhaseStandby, nil, true, true}, {phase.PhasePolling, nil, true, true},
-		{phase.PhaseRetrying, []string{"no connection"}, false, false}, {phase.PhaseCreatingSlot, nil, false, false},
-		{phase.PhaseStreaming, []string{"Kafka takes no batch"}, false, false},
-		{phase.PhaseStreaming, []string{"a table was renamed"}, false, true},
+		{connector.PhaseStreaming, nil, true, true}, {connector.PhaseStandby, nil, true, true}, {connector.PhasePolling, nil, true, true},
+		{connector.PhaseRetrying, []string{"no connection"}, false, false}, {connector.PhaseCreatingSlot, nil, false, false},
+		{connector.PhaseStreaming, []string{"Kafka takes no batch"}, false, false},
+		{connector.PhaseStreaming, []string{"a table was renamed"}, false, true},
 	} {
 		addr := serveAdmin(t, admin.Options{
 			Token:  config.NewSecret("t0k3n"),
 			Status: func() any { return map[string]any{"name": "shop", "phase": tt.phase, "problems": tt.problems} },
 			Ready: func() (string, error) {
 				if tt.ready {
-					return phase.RoleOf(tt.phase), nil
+					return connector.RoleOf(tt.phase), nil
 				}
-				return phase.RoleOf(tt.phase), phase.Ready(tt.phase, tt.problems)
+				return connector.RoleOf(tt.phase), connector.Ready(tt.phase, tt.problems)
 			},
 			Problems: func() int { return len(tt.problems) },
 		})
@@ -65,7 +65,7 @@ func TestTheCommandsOfStatusCanBePasted(t *testing.T) {
 		report := problem.NewReport([]problem.Problem{
 			{Code: problem.Other, Warning: true, Text: "it broke", Command: "walrelay verify -c FILE"},
 		})
-		return map[string]any{"name": "shop", "phase": phase.PhaseStreaming, "details": report.Details}
+		return map[string]any{"name": "shop", "phase": connector.PhaseStreaming, "details": report.Details}
 	}})
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("my shop.yaml", []byte("name: shop\nadmin: {listen: '"+addr+"'}\n"), 0o600); err != nil {

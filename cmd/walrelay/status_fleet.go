@@ -12,9 +12,9 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/units"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector"
 )
 
 const (
@@ -37,7 +37,7 @@ type fleetEntry struct {
 	Name       string            `json:"name,omitempty"`
 	Source     string            `json:"source"` // the file or address, as given
 	State      string            `json:"state"`
-	Phase      phase.Phase       `json:"phase,omitempty"`
+	Phase      connector.Phase   `json:"phase,omitempty"`
 	LagSeconds float64           `json:"lag_seconds"`
 	Reason     string            `json:"reason,omitempty"`
 	Details    []problem.Problem `json:"details,omitempty"`
@@ -112,7 +112,7 @@ func (e *fleetEntry) fill(ctx context.Context, c config.Config, addr string) err
 	default:
 		e.State = stateOK
 	}
-	if phase.Ready(s.Phase, s.Problems) != nil {
+	if connector.Ready(s.Phase, s.Problems) != nil {
 		e.State = stateNotReady
 	}
 	return nil
@@ -135,8 +135,8 @@ func (a *app) printFleet(entries []fleetEntry, asJSON bool) (err error) {
 		} else if awaitedServer(e.Phase, e.Details) != "" {
 			doing = "not delivering"
 		}
-		if e.Phase != "" && e.Phase != phase.PhaseStandby {
-			lag = "lag " + units.Duration(seconds(e.LagSeconds))
+		if e.Phase != "" && e.Phase != connector.PhaseStandby {
+			lag = "lag " + wording.Duration(seconds(e.LagSeconds))
 		}
 		if n := len(e.Details); n > 1 || n == 1 && len(e.Details[0].Tables) > 1 {
 			more = " (and more)"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 )
 

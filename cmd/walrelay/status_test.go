@@ -15,13 +15,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/observe/phase"
-	"github.com/walrelay/walrelay/internal/polling"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/relay"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
-	"github.com/walrelay/walrelay/internal/repair/audit"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/internal/relay/polling"
+	"github.com/walrelay/walrelay/internal/tables/audit"
+	"github.com/walrelay/walrelay/internal/tables/survey"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 func TestTheStatusFitsOneScreen(t *testing.T) {
@@ -33,11 +33,11 @@ func TestTheStatusFitsOneScreen(t *testing.T) {
 		want []string
 	}{
 		{"behind, and reading tables", statusOutput{Status: relay.Status{
-			Name: "shop", Phase: phase.PhaseStreaming, Since: now.Add(-3 * time.Hour), Slot: "walrelay_shop", Position: "0/1A2B3C8", Confirmed: "0/1A2B300",
+			Name: "shop", Phase: connector.PhaseStreaming, Since: now.Add(-3 * time.Hour), Slot: "walrelay_shop", Position: "0/1A2B3C8", Confirmed: "0/1A2B300",
 			LagBytes: 5 << 20, LagSeconds: 7.25, CatchUp: relay.Seconds(math.Inf(1)), Consumed: 1 << 20, Produced: 1536 << 10, RecordRate: 1234.4,
 			RetainedWAL: 6 << 20, Transactions: 12, Records: 34,
 			Replay: &anchor.Status{Slot: "walrelay_shop_anchor", OldestLSN: "0/16B3748", OldestTime: &oldest, Retained: 1 << 30},
-			Snapshot: &plan.Status{Done: 1, Total: 3, Rows: 700, Estimate: 2000, Rate: 99.6, Left: &left, WaitingFor: "Kafka", Tables: map[string]plan.TableStatus{
+			Snapshot: &snapshot.Status{Done: 1, Total: 3, Rows: 700, Estimate: 2000, Rate: 99.6, Left: &left, WaitingFor: "Kafka", Tables: map[string]snapshot.TableStatus{
 				"public.a": {State: "done", Rows: 100, Estimate: 100}, "public.b": {State: "reading", Rows: 600, Estimate: 1900}, "public.c": {State: "waiting"},
 			}},
 			WaitingFor: []string{"xid 771 of psql"},
@@ -60,23 +60,23 @@ func TestTheStatusFitsOneScreen(t *testing.T) {
 			"             public.c: waiting, 0 of about 0 rows",
 			"waiting for  xid 771 of psql",
 		}},
-		{"without a connection", statusOutput{Status: relay.Status{Name: "shop", Phase: phase.PhaseRetrying, Since: now.Add(-8 * time.Second), LagSeconds: 9, CatchUp: relay.Seconds(math.Inf(1))}}, []string{
+		{"without a connection", statusOutput{Status: relay.Status{Name: "shop", Phase: connector.PhaseRetrying, Since: now.Add(-8 * time.Second), LagSeconds: 9, CatchUp: relay.Seconds(math.Inf(1))}}, []string{
 			"shop       NOT OK: retrying for 8.0 s",
 			"lag        unknown: nothing is being delivered; committed changes have waited for at most 9.0 s",
 			"delivered  0 records, 0 transactions since the start",
 		}},
-		{"behind another instance", statusOutput{Status: relay.Status{Name: "shop", Phase: phase.PhaseStandby}}, []string{
+		{"behind another instance", statusOutput{Status: relay.Status{Name: "shop", Phase: connector.PhaseStandby}}, []string{
 			"shop       ok: standby",
 			"lag        reported by the streaming instance",
 			"delivered  0 records, 0 transactions since the start",
 		}},
-		{"dead letters", statusOutput{Status: relay.Status{Phase: phase.PhaseStandby, Records: 5, DeadLetters: 2}}, []string{
+		{"dead letters", statusOutput{Status: relay.Status{Phase: connector.PhaseStandby, Records: 5, DeadLetters: 2}}, []string{
 			"walrelay      needs attention: standby",
 			"lag           reported by the streaming instance",
 			"delivered     5 records, 0 transactions since the start",
 			"dead letters  2 since the start; see https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaydeadletters",
 		}},
-		{"stopped", statusOutput{Status: relay.Status{Name: "shop", Phase: phase.PhaseStopped, Slot: "walrelay_shop", Position: "0/10", Confirmed: "0/10", LagBytes: 2048, RetainedWAL: 4096}}, []string{
+		{"stopped", statusOutput{Status: relay.Status{Name: "shop", Phase: connector.PhaseStopped, Slot: "walrelay_shop", Position: "0/10", Confirmed: "0/10", LagBytes: 2048, RetainedWAL: 4096}}, []string{
 			"shop      NOT OK: stopped",
 			"lag       2 KiB",
 			"position  0/10 in Kafka, 0/10 confirmed to PostgreSQL",
@@ -202,7 +202,7 @@ func TestTheStatusShowsNotesIfThereIsNothingElse(t *testing.T) {
 }
 
 func TestStatusPredictsNoCatchUpDuringASnapshot(t *testing.T) {
-	s := statusOutput{Status: relay.Status{CatchUp: relay.Seconds(math.Inf(1)), Snapshot: &plan.Status{Done: 1, Total: 2}}}
+	s := statusOutput{Status: relay.Status{CatchUp: relay.Seconds(math.Inf(1)), Snapshot: &snapshot.Status{Done: 1, Total: 2}}}
 	during := s.caughtUp()
 	s.Snapshot.Done = 2
 	if got := s.caughtUp(); got != "not measured yet" {

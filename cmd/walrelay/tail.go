@@ -8,10 +8,10 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
+	"github.com/walrelay/walrelay/internal/command/credentials"
 	"github.com/walrelay/walrelay/internal/command/tail"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/connector/credentials"
-	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 // newTailCommand returns the tail command, which prints the last records.

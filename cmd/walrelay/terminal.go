@@ -8,7 +8,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/wrap"
+	"github.com/walrelay/walrelay/internal/base/wording"
 )
 
 // textWriter escapes control characters, which table names and the errors of servers may contain. Every command prints
@@ -34,7 +34,7 @@ func unescaped(w io.Writer) io.Writer {
 func lineWidth(w io.Writer) int {
 	if f, ok := unescaped(w).(*os.File); ok {
 		if width, _, err := term.GetSize(int(f.Fd())); err == nil {
-			return min(cmp.Or(width, wrap.LineWidth), wrap.LineWidth) // a container's terminal may have no size
+			return min(cmp.Or(width, wording.LineWidth), wording.LineWidth) // a container's terminal may have no size
 		}
 	}
 	return 0

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
 
 // tmpLimitEnv is how the chart passes on tmpSizeLimit.

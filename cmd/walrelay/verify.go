@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/internal/command/request"
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/verify"
-	"github.com/walrelay/walrelay/internal/wiring"
+	"github.com/walrelay/walrelay/internal/tables/verify"
 )
 
 // minMemory is the lowest memory limit that verify sets for the garbage collector. Kafka fetch responses use most

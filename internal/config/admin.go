@@ -2,15 +2,13 @@ package config
 
 import (
 	"strings"
-
-	"github.com/walrelay/walrelay/internal/base/textfile"
 )
 
 // LoadAdmin loads only the keys needed to reach a running connector: name, source.mode and admin. It ignores
 // problems in other keys, such as a variable that is set only in the connector's environment. A token that cannot
 // be resolved is left empty.
 func LoadAdmin(path string, env func(string) (string, bool)) (Config, error) {
-	data, err := textfile.ReadRawFile(path, textfile.LargeFile)
+	data, err := ReadRawFile(path, LargeFile)
 	if err != nil {
 		return Load(path, env) // reports the read error
 	}

@@ -9,8 +9,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-
-	"github.com/walrelay/walrelay/internal/base/textfile"
 )
 
 // Config is the configuration of one connector. A Config that Load or Parse returns without an error is valid and
@@ -449,7 +447,7 @@ func (c *Config) FillNames() {
 // Load reads, decodes and validates the file at path. env resolves ${VAR}, like os.LookupEnv. The error, if any, is
 // a *Problems that lists every problem; do not use the Config in that case.
 func Load(path string, env func(string) (string, bool)) (Config, error) {
-	data, err := textfile.ReadRawFile(path, textfile.LargeFile)
+	data, err := ReadRawFile(path, LargeFile)
 	if err != nil {
 		return Config{}, &Problems{list: []Problem{{
 			Path:   path,

@@ -10,8 +10,6 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/walrelay/walrelay/internal/base/textfile"
 )
 
 // decoder walks the YAML syntax tree alongside the structs. It is hand-written because the available decoders stop
@@ -58,12 +56,12 @@ func (d *decoder) parse(data []byte) (root *yaml.Node, ok bool) {
 			})
 		}
 	}()
-	data = textfile.DecodeText(data)
-	if err := textfile.CheckYAML(data); err != nil {
+	data = DecodeText(data)
+	if err := CheckYAML(data); err != nil {
 		d.problems.add(Problem{Reason: err.Error(), Remedy: "check its path, or cover similar tables with patterns"})
 		return nil, false
 	}
-	if line := textfile.InvalidLine(data); line > 0 {
+	if line := InvalidLine(data); line > 0 {
 		d.problems.add(Problem{Line: line, Reason: "the file is not UTF-8 text", Remedy: "save it as UTF-8"})
 		return nil, false
 	}

@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/walrelay/walrelay/internal/base/textfile"
 )
 
 // scalar resolves the references in one value, decodes it, and reports whether that succeeded.
@@ -27,7 +25,7 @@ func (d *decoder) scalar(n *yaml.Node, path string, v reflect.Value) bool {
 	case n.Kind != yaml.ScalarNode:
 		d.add(n, path, v.Type(), "must be a single value", kindRemedy(v.Type()))
 		return false
-	case len(n.Value) > textfile.SmallFile:
+	case len(n.Value) > SmallFile:
 		d.problems.add(Problem{Path: path, Line: n.Line, Reason: "is longer than 1MiB", Remedy: "look for an unclosed quote"})
 		return false
 	}

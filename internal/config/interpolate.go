@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-
-	"github.com/walrelay/walrelay/internal/base/textfile"
 )
 
 // failedReference describes a ${…} reference that could not be resolved.
@@ -84,7 +82,7 @@ func resolve(
 // ReadReference reads the file of a ${file:PATH} reference. It holds one password or token, so a large file is the
 // wrong one.
 func ReadReference(path string) ([]byte, error) {
-	return textfile.ReadRawFile(path, textfile.SmallFile)
+	return ReadRawFile(path, SmallFile)
 }
 
 // resolveFile returns a file's contents without the trailing newline that editors and echo add.

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/base/template"
+	"github.com/walrelay/walrelay/internal/base/naming"
 )
 
 // Route names the topic of the tables that match a pattern.
@@ -38,7 +38,7 @@ func (v *validator) sharing(c Config) {
 		v.report("topics.source-field", quoteEmpty(t.SourceField), "is not a valid name of a field",
 			"write letters, digits and _, such as __source")
 	}
-	parsed, err := template.ParseFixedTemplate(t.Source, SourceFields()...)
+	parsed, err := naming.ParseFixedTemplate(t.Source, SourceFields()...)
 	if err != nil || len(parsed) == 0 {
 		v.report("topics.source", quoteEmpty(t.Source), fmt.Sprint(cmp.Or[any](err, "is empty")), sourceRemedy)
 	}
@@ -63,7 +63,7 @@ func (v *validator) keyHoldsSource(path, shared string, f Format) {
 }
 
 func (v *validator) tableRoute(path string, r Route) {
-	pattern, err := template.CompilePattern(r.Match)
+	pattern, err := naming.CompilePattern(r.Match)
 	if err != nil {
 		v.report(path+".match", r.Match, "is not a regular expression in RE2 syntax: "+err.Error(),
 			`write for example 'tenant_\d+\.(.*)', in single quotes`)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/base/template"
+	"github.com/walrelay/walrelay/internal/base/naming"
 )
 
 // maxTopicName is Kafka's maximum length of a topic name, in bytes.
@@ -63,7 +63,7 @@ func charProblem(s string) string {
 // it is valid.
 func fixedTemplate(s string, names ...string) (reason, remedy string) {
 	remedy = "write a template of letters, digits, . _ - and {" + strings.Join(names, "}, {") + "}"
-	t, err := template.ParseFixedTemplate(s, names...)
+	t, err := naming.ParseFixedTemplate(s, names...)
 	switch {
 	case err != nil:
 		return err.Error(), remedy
@@ -76,7 +76,7 @@ func fixedTemplate(s string, names ...string) (reason, remedy string) {
 // rowTemplate checks a template over a row's fields. The field names depend on the table, so they are checked later.
 func rowTemplate(s string, topic bool) (reason, remedy string) {
 	remedy = "write for example orders.{event_type|lower}"
-	t, err := template.ParseTemplate(s)
+	t, err := naming.ParseTemplate(s)
 	if err != nil {
 		return err.Error(), remedy
 	}
@@ -87,11 +87,11 @@ func rowTemplate(s string, topic bool) (reason, remedy string) {
 }
 
 // topicTemplateProblem checks the text that t copies into a topic name unchanged: literals and final defaults.
-func topicTemplateProblem(t template.Template) string {
+func topicTemplateProblem(t naming.Template) string {
 	var text strings.Builder
 	for _, p := range t {
 		text.WriteString(p.Literal)
-		if n := len(p.Funcs); n > 0 && p.Funcs[n-1].Kind == template.FuncDefault {
+		if n := len(p.Funcs); n > 0 && p.Funcs[n-1].Kind == naming.FuncDefault {
 			text.WriteString(p.Funcs[n-1].To)
 		}
 	}

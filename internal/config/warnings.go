@@ -5,8 +5,6 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
-
-	"github.com/walrelay/walrelay/internal/base/textfile"
 )
 
 // A value that is valid keeps its meaning, even if it is almost certainly a mistake. It gets a warning instead.
@@ -21,17 +19,17 @@ func (d *decoder) fileReader(path string, t reflect.Type) func(string) ([]byte, 
 	salt := t == reflect.TypeFor[Secret]() && strings.HasSuffix(path, "."+MaskHMAC)
 	return func(file string) ([]byte, error) {
 		data, err := d.readFile(file)
-		text := textfile.DecodeText(data)
+		text := DecodeText(data)
 		if err == nil && len(bytes.TrimSpace(text)) == 0 {
 			d.warn(path, file+" is empty", "write the value into it")
 		}
 		if !salt {
-			if textfile.InvalidLine(text) > 0 {
+			if InvalidLine(text) > 0 {
 				d.warn(path, file+" is not UTF-8 text", "save it as UTF-8")
 			}
 			return text, err
 		}
-		if !bytes.Equal(text, data) && textfile.InvalidLine(text) == 0 {
+		if !bytes.Equal(text, data) && InvalidLine(text) == 0 {
 			d.warn(path, file+" has a byte order mark (BOM), and those bytes are part of the salt",
 				"to match hashes that are made elsewhere, save it as plain UTF-8, which changes every hash")
 		}

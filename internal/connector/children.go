@@ -3,9 +3,9 @@ package connector
 import (
 	"cmp"
 
-	"github.com/walrelay/walrelay/internal/base/sharing"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lineage"
 )
 
 // FollowChildren applies source.children: follow. Whatever asks for a child's selection, topic or partition then gets
@@ -17,7 +17,7 @@ func (s *Spec) FollowChildren() {
 	s.Publications.Match = s.Router.Tables
 	s.Router.TableTopic = ByRoot(families, o.TableTopic)
 	s.Router.Overrides = ByRoot(families, o.Overrides)
-	s.Router.Sharing = func(schema, table string) sharing.Sharing {
+	s.Router.Sharing = func(schema, table string) extras.Sharing {
 		root, ok := families.Root(schema, table)
 		if !ok {
 			return o.Sharing.Of(schema, table)

@@ -2,8 +2,7 @@ package connector
 
 import (
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // SendsOnlyPending reports whether a first start sends the undelivered rows of an outbox, and no others.
@@ -12,6 +11,6 @@ func (s Spec) SendsOnlyPending(table string) bool {
 		return false
 	}
 	after := s.After.Of(table)
-	skipsMarked := after == outbox.AfterMark && glob.Value(s.Snapshot.Outbox, table) == plan.BacklogPending
-	return skipsMarked || after == outbox.AfterDelete
+	skipsMarked := after == AfterMark && glob.Value(s.Snapshot.Outbox, table) == snapshot.BacklogPending
+	return skipsMarked || after == AfterDelete
 }

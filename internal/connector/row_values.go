@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/base/rowvalue"
 )
 
 // aboutRows are the codes whose texts may quote a row. In the others, quotes belong to names, SQL and YAML.
@@ -16,9 +15,9 @@ var aboutRows = []problem.Code{
 func withoutValues(list []problem.Problem) []problem.Problem {
 	list = slices.Clone(list)
 	for i := range list {
-		p, hide := &list[i], rowvalue.HideKnownValues
+		p, hide := &list[i], problem.HideKnownValues
 		if slices.Contains(aboutRows, p.Code) {
-			hide = rowvalue.HideValues
+			hide = problem.HideValues
 		}
 		p.Text, p.Message.Text = hide(p.Text), hide(p.Message.Text)
 	}

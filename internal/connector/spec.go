@@ -15,12 +15,11 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/router/lineage"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // Spec describes one connector: its servers, its objects on them, and its records.
@@ -28,8 +27,8 @@ type Spec struct {
 	DSN         string
 	AppName     string // application_name of all connections
 	ConnOptions []replication.ConnOption
-	Connections *pgsession.Queue // shared by all copies of the Spec; may be nil
-	AllowPooler bool             // DSN may lead through a pooler; see pgsession.ThroughPooler
+	Connections *postgres.Queue // shared by all copies of the Spec; may be nil
+	AllowPooler bool            // DSN may lead through a pooler; see postgres.ThroughPooler
 
 	Slot         string
 	DefaultSlot  string // the slot's name if source.slot is not set
@@ -47,8 +46,8 @@ type Spec struct {
 	Checkpoint kafka.StoreOptions
 
 	Router   router.Options
-	Snapshot plan.PlanOptions
-	After    outbox.AfterPolicies // what happens to delivered outbox rows
+	Snapshot snapshot.PlanOptions
+	After    AfterPolicies // what happens to delivered outbox rows
 	Limits   router.Limits
 	Buffer   int64 // bytes read ahead of the batch
 
@@ -97,7 +96,7 @@ func (s Spec) Connect(ctx context.Context, more ...replication.ConnOption) (*rep
 	if !s.AllowPooler || !errors.Is(err, replication.ErrPooler) {
 		return conn, err
 	}
-	if conn, err = open(ctx, pgsession.ThroughPooler); errors.Is(err, replication.ErrPooler) {
+	if conn, err = open(ctx, postgres.ThroughPooler); errors.Is(err, replication.ErrPooler) {
 		err = fmt.Errorf("%w; or remove that parameter from source.dsn and PGOPTIONS", err)
 	}
 	return conn, err

@@ -13,7 +13,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
 // Mode is what streaming or polling contributes to a Supervisor.
@@ -28,7 +27,7 @@ type Mode struct {
 	// A failure is logged with StartMessage until a session has worked, and then with RestartMessage.
 	StartMessage, RestartMessage string
 
-	SetPhase   func(phase.Phase)
+	SetPhase   func(Phase)
 	SetProblem func(problem.Problem)
 }
 
@@ -36,7 +35,7 @@ type Mode struct {
 type Supervisor struct {
 	log         zerolog.Logger
 	restarts    *prometheus.CounterVec
-	credentials phase.CredentialsHealth
+	credentials CredentialsHealth
 	outage      connect.Outage
 	started     bool
 }
@@ -59,7 +58,7 @@ func NewSupervisor(reg prometheus.Registerer, log zerolog.Logger) *Supervisor {
 // Run runs sessions until one ends without an error, or with a fatal one. When ctx ends, it returns an error only if
 // the session could not finish its batch.
 func (s *Supervisor) Run(ctx context.Context, m Mode) error {
-	defer m.SetPhase(phase.PhaseStopped)
+	defer m.SetPhase(PhaseStopped)
 	for _, signal := range m.Signals {
 		if signal.Reason != "" {
 			s.restarts.WithLabelValues(signal.Reason)
@@ -105,7 +104,7 @@ func (s *Supervisor) report(m Mode, err error, reason string) {
 	p := Describe(err)
 	firstRefusal := s.credentials.Refused(p.Code == problem.Credentials)
 	m.SetProblem(p)
-	m.SetPhase(phase.PhaseRetrying)
+	m.SetPhase(PhaseRetrying)
 	if s.outage.Fail(time.Now(), reason) || firstRefusal {
 		message := m.RestartMessage
 		if !s.started {

@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -27,7 +26,7 @@ func TestOnlyRefusedCredentialsMakeTheProcessUnhealthy(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s, began := NewSupervisor(nil, zerolog.Nop()), time.Now()
 			err := s.Run(t.Context(), testMode(func(context.Context) error {
-				if time.Since(began) < 2*phase.RefusedAfter { // of the bubble's clock
+				if time.Since(began) < 2*RefusedAfter { // of the bubble's clock
 					return tt.err
 				}
 				return nil
@@ -46,7 +45,7 @@ func TestOnlyRefusedCredentialsMakeTheProcessUnhealthy(t *testing.T) {
 func testMode(session func(context.Context) error) Mode {
 	return Mode{
 		Session: session, Reached: &Reached{Source: true, Kafka: true},
-		SetPhase: func(phase.Phase) {}, SetProblem: func(problem.Problem) {},
+		SetPhase: func(Phase) {}, SetProblem: func(problem.Problem) {},
 	}
 }
 
@@ -82,12 +81,12 @@ func TestWhatFollowsAFailedSession(t *testing.T) {
 				return tt.err
 			})
 			var problems []string
-			var last phase.Phase
+			var last Phase
 			m.Signals = []Signal{{Err: routine, Verdict: Restart}, {Err: renamed, Verdict: Restart, Reason: "columns"}}
-			m.SetProblem, m.SetPhase = func(p problem.Problem) { problems = append(problems, p.String()) }, func(p phase.Phase) { last = p }
+			m.SetProblem, m.SetPhase = func(p problem.Problem) { problems = append(problems, p.String()) }, func(p Phase) { last = p }
 			err := NewSupervisor(nil, zerolog.Nop()).Run(ctx, m)
 			if waited := time.Since(began) > 0; !errors.Is(err, tt.want) || sessions != tt.sessions || waited != tt.waits ||
-				!slices.Equal(problems, tt.problems) || last != phase.PhaseStopped {
+				!slices.Equal(problems, tt.problems) || last != PhaseStopped {
 				t.Errorf("%s: %v after %d sessions; waited: %t, problems %q, phase %s", tt.name, err, sessions, waited, problems, last)
 			}
 		})

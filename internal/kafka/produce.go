@@ -12,7 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -134,7 +134,7 @@ func (p *Producer) produce(ctx context.Context, b *router.Batch, now time.Time) 
 			}
 			p.client.Produce(ctx, out, promise)
 			if i == 0 && partition == in.first {
-				killpoint.KillAt(killpoint.FirstProduced)
+				testhook.KillAt(testhook.FirstProduced)
 			}
 		}
 	}
@@ -154,7 +154,7 @@ func (p *Producer) produceByPartition(ctx context.Context, promise func(*kgo.Rec
 		bytes += len(p.records[i].Key) + len(p.records[i].Value)
 		p.client.Produce(ctx, &p.records[i], promise)
 		if i == 0 {
-			killpoint.KillAt(killpoint.FirstProduced)
+			testhook.KillAt(testhook.FirstProduced)
 		}
 		if bytes >= portionBytes {
 			_ = p.client.Flush(noWait) // only ends the lingering; its one error is that of the context

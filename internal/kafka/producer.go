@@ -15,7 +15,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -181,7 +181,7 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	if err := p.checkNewPartitions(ctx); err != nil {
 		return err
 	}
-	killpoint.KillAt(killpoint.BatchFilled)
+	testhook.KillAt(testhook.BatchFilled)
 	id, epoch, err := p.client.ProducerID(ctx)
 	if err != nil {
 		return fmt.Errorf("begin Kafka transaction: %w", classifyKafka(err))
@@ -193,18 +193,18 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	if err := p.client.BeginTransaction(); err != nil {
 		return fmt.Errorf("begin Kafka transaction: %w", classifyKafka(err))
 	}
-	killpoint.KillAt(killpoint.Begun)
+	testhook.KillAt(testhook.Begun)
 	p.results.reset()
 	p.dropped.n.Store(0)
 	deadline := time.Now().Add(p.o.TransactionTimeout)
 	now := p.nextTimestamp()
 	n := p.produce(ctx, b, now)
-	if killpoint.KillArmed(killpoint.RecordsAcked) {
+	if testhook.KillArmed(testhook.RecordsAcked) {
 		// Flush only for the test that kills the process here. Normally records and checkpoint share requests.
 		if err := p.client.Flush(ctx); err != nil {
 			return p.abort(err)
 		}
-		killpoint.KillAt(killpoint.RecordsAcked)
+		testhook.KillAt(testhook.RecordsAcked)
 	}
 	p.log.SetProducer(id)
 	records, err := p.log.Records(cp)
@@ -226,7 +226,7 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	if err := p.checkAcks(n); err != nil {
 		return p.abort(err)
 	}
-	killpoint.KillAt(killpoint.CheckpointAcked)
+	testhook.KillAt(testhook.CheckpointAcked)
 	clear(p.unproved)
 	p.unproved.add(p.records)
 	p.unproved.add(checkpoints)
@@ -236,7 +236,7 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	if err := p.commit(ctx, id, epoch); err != nil {
 		return err
 	}
-	killpoint.KillAt(killpoint.Committed)
+	testhook.KillAt(testhook.Committed)
 	p.log.Committed(p.results.stateOffset)
 	p.count(b)
 	if err := p.proveMarkers(ctx, id, b.Bytes()); err != nil {

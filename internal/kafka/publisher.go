@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -48,7 +48,7 @@ func (p *Publisher) Publish(ctx context.Context, b *router.Batch) (acked []bool,
 	if err := p.refresh(ctx, b); err != nil {
 		return nil, err
 	}
-	killpoint.KillAt(killpoint.BatchFilled)
+	testhook.KillAt(testhook.BatchFilled)
 	records := b.Prefix()
 	p.records, p.headers = grow(p.records, len(records)), grow(p.headers, b.Headers())
 	for i := range p.headers {
@@ -79,7 +79,7 @@ func (p *Publisher) Publish(ctx context.Context, b *router.Batch) (acked []bool,
 			}
 		})
 		if i == 0 {
-			killpoint.KillAt(killpoint.FirstProduced)
+			testhook.KillAt(testhook.FirstProduced)
 		}
 	}
 	err = p.client.Flush(ctx)

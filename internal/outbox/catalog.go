@@ -7,17 +7,17 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/routing"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/routing/mapping"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/bindings"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // markedRelations describes the existing tables whose rows are marked or deleted. omits may be nil.
 func markedRelations(
-	ctx context.Context, conn *replication.Conn, p AfterPolicies, omits func(oid uint32, table string) bool,
+	ctx context.Context, conn *replication.Conn, p connector.AfterPolicies, omits func(oid uint32, table string) bool,
 ) ([]*replication.Relation, error) {
 	tables, err := replication.Tables(ctx, conn)
 	if err != nil {
@@ -26,7 +26,7 @@ func markedRelations(
 	var oids []uint32
 	for _, t := range tables {
 		isOmitted := omits != nil && omits(t.OID, t.String())
-		if p.Of(t.String()) != AfterKeep && !isOmitted {
+		if p.Of(t.String()) != connector.AfterKeep && !isOmitted {
 			oids = append(oids, t.OID)
 		}
 	}
@@ -45,7 +45,7 @@ func markedRelations(
 
 // Catalog builds Targets from PostgreSQL's catalog.
 type Catalog struct {
-	Policies AfterPolicies
+	Policies connector.AfterPolicies
 	// Conn is a connection to the server that streams.
 	Conn *replication.Conn
 	// Primary connects to the primary. It is nil if Conn is connected to the primary.
@@ -86,14 +86,14 @@ func (c Catalog) Target(ctx context.Context, oid uint32, entry string) (*Target,
 func (c Catalog) targets(
 	ctx context.Context, rels []*replication.Relation, entryOf func(*replication.Relation) string,
 ) (targets []*Target, err error) {
-	defer pertable.ReadTogether(c.Conn, oidsOf(rels))()
+	defer postgres.ReadTogether(c.Conn, oidsOf(rels))()
 	primary := c.Conn
 	if c.Primary != nil && len(rels) > 0 {
 		if primary, err = c.Primary(ctx); err != nil {
 			return nil, err
 		}
 		defer closeQuietly(ctx, primary)
-		defer pertable.ReadTogether(primary, oidsOf(rels))()
+		defer postgres.ReadTogether(primary, oidsOf(rels))()
 	}
 	var problems []error
 	for _, rel := range rels {
@@ -133,10 +133,10 @@ func (c Catalog) target(
 // Config is the part of the configuration that counting and cleaning need. Both work without a stream.
 type Config struct {
 	Entries  []string // names of all outbox entries
-	Policies AfterPolicies
+	Policies connector.AfterPolicies
 	Router   router.Options
 	// Mappings, if not nil, returns a copy of the stored mappings.
-	Mappings func() *mapping.Mappings
+	Mappings func() *bindings.Mappings
 }
 
 // Tables describes the tables whose rows are marked or deleted. If some do not match their configuration,
@@ -153,19 +153,19 @@ func (c Config) Tables(ctx context.Context, conn *replication.Conn) ([]Table, er
 // readTables describes the tables that have a policy. invalid holds, by name, why a table does not match its
 // configuration.
 func readTables(
-	ctx context.Context, conn *replication.Conn, policies AfterPolicies, c Config,
+	ctx context.Context, conn *replication.Conn, policies connector.AfterPolicies, c Config,
 ) (tables []Table, invalid map[string]error, err error) {
 	rels, err := markedRelations(ctx, conn, policies, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	defer pertable.ReadTogether(conn, oidsOf(rels))()
+	defer postgres.ReadTogether(conn, oidsOf(rels))()
 	// It routes nothing, so it needs no topics.
-	in := routing.RouterInput{Options: c.Router, Lookup: lookup.New(context.WithoutCancel(ctx), conn)}
+	in := connector.RouterInput{Options: c.Router, Lookup: lookup.New(context.WithoutCancel(ctx), conn)}
 	if c.Mappings != nil {
 		in.Mappings = c.Mappings()
 	}
-	r, err := routing.NewStaticRouter(in)
+	r, err := connector.NewStaticRouter(in)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -13,12 +13,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -46,16 +47,16 @@ const pagesPerStep = 1024
 // CleanAll deletes published rows of all configured outbox tables. It neither needs nor disturbs a running
 // connector. After an error the list holds what was done.
 func CleanAll(ctx context.Context, primary replication.Connector, c Config, o CleanOptions) ([]Cleaned, error) {
-	all := AfterPolicies{}
+	all := connector.AfterPolicies{}
 	for _, name := range c.Entries {
-		all[name] = AfterMark // tables with after: keep are cleaned too
+		all[name] = connector.AfterMark // tables with after: keep are cleaned too
 	}
 	conn, err := primary(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var invalid map[string]error
-	tables, err := pgsession.Get(ctx, conn, func() (tables []Table, err error) {
+	tables, err := postgres.Get(ctx, conn, func() (tables []Table, err error) {
 		tables, invalid, err = readTables(ctx, conn, all, c)
 		return tables, err
 	})
@@ -79,7 +80,7 @@ func CleanAll(ctx context.Context, primary replication.Connector, c Config, o Cl
 	}
 	list := []Cleaned{}
 	for _, t := range tables {
-		if t.Mark == "" && c.Policies.Of(t.String()) == AfterDelete {
+		if t.Mark == "" && c.Policies.Of(t.String()) == connector.AfterDelete {
 			// Delivered rows are gone.
 			list = append(list, Cleaned{Table: t.String(), Dropped: []string{}, Left: []string{}})
 			continue
@@ -110,7 +111,7 @@ func Clean(ctx context.Context, primary replication.Connector, t Table, o CleanO
 	if err := t.refuseGuess(ctx, conn); err != nil {
 		return c, err
 	}
-	leaves, err := pgsession.Get(ctx, conn, func() ([]leaf, error) { return t.leaves(ctx, conn) })
+	leaves, err := postgres.Get(ctx, conn, func() ([]leaf, error) { return t.leaves(ctx, conn) })
 	if err != nil {
 		return c, err
 	}
@@ -144,7 +145,7 @@ func (t *Table) refuseGuess(ctx context.Context, conn *pgx.Conn) error {
 	if !t.IsGuess() {
 		return nil
 	}
-	tx, err := pgsession.Begin(ctx, conn)
+	tx, err := postgres.Begin(ctx, conn)
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
@@ -264,7 +265,7 @@ func (l *leaf) deleteRows(
 	for from := int64(0); from < pages; from += pagesPerStep {
 		for attempt := 1; ; {
 			first, end := fmt.Sprintf("(%d,0)", from), fmt.Sprintf("(%d,0)", from+pagesPerStep)
-			tag, err := pgsession.Get(ctx, conn, func() (pgconn.CommandTag, error) {
+			tag, err := postgres.Get(ctx, conn, func() (pgconn.CommandTag, error) {
 				return conn.Exec(ctx, sql, first, end, batch)
 			})
 			if isLocked(err) {
@@ -329,7 +330,7 @@ func (l *leaf) drop(ctx context.Context, conn *pgx.Conn, d dropRule) (dropped bo
 	}
 	var past bool
 	sql := fmt.Sprintf("SELECT $1::text::%s <= %s", l.columnType, agoSQL(d.olderThan))
-	err = pgsession.Do(ctx, conn, func() error { return conn.QueryRow(ctx, sql, l.upper).Scan(&past) })
+	err = postgres.Do(ctx, conn, func() error { return conn.QueryRow(ctx, sql, l.upper).Scan(&past) })
 	if err != nil {
 		return false, "", fmt.Errorf("read the bounds of %s: %w", l.name, err)
 	}
@@ -359,7 +360,7 @@ func (l *leaf) drop(ctx context.Context, conn *pgx.Conn, d dropRule) (dropped bo
 
 // hasRow reports whether a row matches the condition.
 func (l *leaf) hasRow(ctx context.Context, conn *pgx.Conn, condition string) (found bool, err error) {
-	tx, err := pgsession.Begin(ctx, conn)
+	tx, err := postgres.Begin(ctx, conn)
 	if err != nil {
 		return false, fmt.Errorf("begin: %w", err)
 	}
@@ -380,7 +381,7 @@ const dropAttempts = 10
 // tryDrop blocks writers from the final check until the drop, so that no row is added in between. LockWait and
 // checkTimeout limit how long they wait.
 func (l *leaf) tryDrop(ctx context.Context, conn *pgx.Conn, d dropRule) (dropped bool, why string, err error) {
-	tx, err := pgsession.Begin(ctx, conn)
+	tx, err := postgres.Begin(ctx, conn)
 	if err != nil {
 		return false, "", fmt.Errorf("begin: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -63,11 +64,11 @@ func TestAGrantOnThePartitionedTableIsEnoughToClean(t *testing.T) {
 	s.dsn = dsn.String()
 
 	grant := `GRANT SELECT, DELETE ON "public"."outbox" TO "` + role + `"`
-	if _, err := s.clean(byPublishedAt(s, AfterMark), CleanOptions{Batch: 3}); err == nil || !strings.Contains(err.Error(), grant) {
+	if _, err := s.clean(byPublishedAt(s, connector.AfterMark), CleanOptions{Batch: 3}); err == nil || !strings.Contains(err.Error(), grant) {
 		t.Fatalf("error %v, want %s", err, grant)
 	}
 	s.Exec(grant)
-	if c, err := s.clean(byPublishedAt(s, AfterMark), CleanOptions{Batch: 3}); err != nil || c.Deleted != 36 {
+	if c, err := s.clean(byPublishedAt(s, connector.AfterMark), CleanOptions{Batch: 3}); err != nil || c.Deleted != 36 {
 		t.Errorf("%+v, %v; want 36 deleted rows", c, err)
 	}
 	if got := s.Value("SELECT string_agg(id::text, ',' ORDER BY id) FROM outbox"); got != "10,20,30,40" {
@@ -84,7 +85,7 @@ func TestCleaningLeavesWhatIsLocked(t *testing.T) {
 	if _, err := app.Exec(t.Context(), "BEGIN; SELECT FROM outbox WHERE id = 2 FOR UPDATE"); err != nil {
 		t.Fatal(err)
 	}
-	c, err := s.clean(byPublishedAt(s, AfterMark), CleanOptions{OlderThan: time.Hour, Batch: 1000})
+	c, err := s.clean(byPublishedAt(s, connector.AfterMark), CleanOptions{OlderThan: time.Hour, Batch: 1000})
 	if err != nil || len(c.Left) != 1 || !strings.Contains(c.Left[0], "locked") || c.Deleted == 0 {
 		t.Fatalf("%+v, %v; want that some are locked, and some deleted", c, err)
 	}
@@ -92,7 +93,7 @@ func TestCleaningLeavesWhatIsLocked(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := c.Deleted
-	c, err = s.clean(byPublishedAt(s, AfterMark), CleanOptions{OlderThan: time.Hour, Batch: 1000})
+	c, err = s.clean(byPublishedAt(s, connector.AfterMark), CleanOptions{OlderThan: time.Hour, Batch: 1000})
 	if err != nil || len(c.Left) != 0 || first+c.Deleted != 5999 {
 		t.Errorf("%+v, %v; want the rest of 5999, %d are deleted already", c, err, first)
 	}
@@ -108,7 +109,7 @@ func TestCleaningKeepsPartitionsThatOthersNeed(t *testing.T) {
 		CREATE TABLE o3 PARTITION OF outbox FOR VALUES FROM ('2020-03-01') TO (MAXVALUE);
 		CREATE VIEW seen AS SELECT * FROM o2;
 		INSERT INTO outbox SELECT g, '2020-06-01', date '2020-01-15' + 31 * (g % 3) FROM generate_series(0, 8) g`)
-	c, err := s.clean(byPublishedAt(s, AfterMark), CleanOptions{OlderThan: time.Hour, Batch: 2, DropPartitions: true})
+	c, err := s.clean(byPublishedAt(s, connector.AfterMark), CleanOptions{OlderThan: time.Hour, Batch: 2, DropPartitions: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +133,7 @@ func TestCleaningLooksAtAPartitionWithoutALock(t *testing.T) {
 	if _, err := app.Exec(t.Context(), "BEGIN; UPDATE o1 SET event_id = 4 WHERE event_id = 3"); err != nil {
 		t.Fatal(err)
 	}
-	c, err := s.clean(byPublishedAt(s, AfterMark), dropAll)
+	c, err := s.clean(byPublishedAt(s, connector.AfterMark), dropAll)
 	if err != nil || c.Deleted != 1 || len(c.Left) != 1 || !strings.Contains(c.Left[0], "public.o1: it holds rows that are not published") {
 		t.Errorf("%+v, %v; want that o1 holds an unpublished row", c, err)
 	}
@@ -151,7 +152,7 @@ func TestCleaningDetectsARowInsertedAfterItsCheck(t *testing.T) {
 	}
 	done := make(chan result, 1)
 	go func() {
-		c, err := s.clean(byPublishedAt(s, AfterMark), dropAll)
+		c, err := s.clean(byPublishedAt(s, connector.AfterMark), dropAll)
 		done <- result{c, err}
 	}()
 	s.WaitValue("1", "SELECT count(*) FROM pg_locks WHERE relation = 'o1'::regclass AND mode = 'ShareRowExclusiveLock' AND NOT granted")
@@ -172,7 +173,7 @@ func TestCleaningDetectsARowInsertedAfterItsCheck(t *testing.T) {
 func TestCleaningKeepsAPartitionThatTakesTooLong(t *testing.T) {
 	s := newStand(t, byMonth+`; CREATE FUNCTION slow(id int) RETURNS bool LANGUAGE sql AS $$
 		SELECT true FROM pg_sleep(CASE WHEN id = 1 AND current_setting('statement_timeout') = '900ms' THEN 60 END) $$`)
-	o, table := dropAll, byPublishedAt(s, AfterMark)
+	o, table := dropAll, byPublishedAt(s, connector.AfterMark)
 	o.CheckTimeout = 900 * time.Millisecond
 	table.Pending += " = public.slow(event_id)" // the same rows, but the final check of o1 never finishes in time
 	c, err := s.clean(table, o)
@@ -185,7 +186,7 @@ func TestCleaningKeepsAPartitionThatTakesTooLong(t *testing.T) {
 func TestCleaningContinuesAfterASlowPartition(t *testing.T) {
 	s := newStand(t, byMonth+`; CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION USING ERRCODE = ''57014''; END';
 		CREATE TRIGGER slow BEFORE DELETE ON o1 FOR EACH ROW EXECUTE FUNCTION slow()`)
-	c, err := s.clean(byPublishedAt(s, AfterMark), CleanOptions{OlderThan: time.Hour, Batch: 1000})
+	c, err := s.clean(byPublishedAt(s, connector.AfterMark), CleanOptions{OlderThan: time.Hour, Batch: 1000})
 	if err != nil || c.Deleted != 1 || len(c.Left) != 1 || !strings.Contains(c.Left[0], "public.o1: deleting up to 1000 of its rows took longer than 30s") {
 		t.Errorf("%+v, %v; want that o1 takes too long, and the row of o2 to be deleted", c, err)
 	}
@@ -194,7 +195,7 @@ func TestCleaningContinuesAfterASlowPartition(t *testing.T) {
 // Between the check and the lock, a partition may have become a table that is kept.
 func TestCleaningDropsNothingThatIsNoPartitionAnyMore(t *testing.T) {
 	s := newStand(t, byMonth+"; ALTER TABLE outbox DETACH PARTITION o1")
-	d := dropRule{condition: "true", table: byPublishedAt(s, AfterMark), checkTimeout: time.Minute}
+	d := dropRule{condition: "true", table: byPublishedAt(s, connector.AfterMark), checkTimeout: time.Minute}
 	for _, name := range []string{"o1", "o2"} {
 		l := leaf{oid: s.oid("o1"), name: name} // o2 is another one by now
 		if dropped, why, err := l.tryDrop(t.Context(), s.connect(), d); dropped || err != nil || why != "it was detached or renamed concurrently" {

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -52,7 +52,7 @@ SELECT c.conname::text, pg_catalog.pg_get_expr(c.conbin, c.conrelid), pg_catalog
 func (t *Table) MarkObstacles(ctx context.Context, conn *replication.Conn) (found []Obstacle, err error) {
 	var c markConstraint
 	var constraints []markConstraint
-	err = pertable.QueryTable(ctx, conn, markConstraintsSQL, t.OID, t.Mark).ForEach(
+	err = postgres.QueryTable(ctx, conn, markConstraintsSQL, t.OID, t.Mark).ForEach(
 		[]any{&c.Name, &c.Condition, &c.MarkType, &c.Others, &c.Defaults, &c.NeedsRow, &c.Triggered},
 		func() { constraints = append(constraints, c) })
 	if err != nil {

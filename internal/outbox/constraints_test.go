@@ -3,6 +3,8 @@ package outbox
 import (
 	"fmt"
 	"testing"
+
+	"github.com/walrelay/walrelay/internal/connector"
 )
 
 func TestConstraintsThatRejectTheMarkAreFound(t *testing.T) {
@@ -14,7 +16,7 @@ func TestConstraintsThatRejectTheMarkAreFound(t *testing.T) {
   CONSTRAINT required CHECK (published_at IS NULL OR tries > 0),
   CONSTRAINT tied CHECK ((published_at IS NULL) = ("the State" LIKE 'pend%')),
   CONSTRAINT unrelated CHECK (tries < 9))`)
-	table, conn := byPublishedAt(s, AfterMark), s.connect()
+	table, conn := byPublishedAt(s, connector.AfterMark), s.connect()
 	expect := func(want string) {
 		t.Helper()
 		if got, err := table.MarkObstacles(t.Context(), conn); err != nil || fmt.Sprint(got) != want {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -59,7 +60,7 @@ func (t *Table) MayHaveCopies(ctx context.Context, conn *replication.Conn, old u
 	if err != nil {
 		return false, fmt.Errorf("look for early rows in %s: %w", t, err)
 	}
-	keepsOriginals := oldName != nil && t.After != AfterDelete && t.EventID != ""
+	keepsOriginals := oldName != nil && t.After != connector.AfterDelete && t.EventID != ""
 	if !found || !keepsOriginals {
 		return found, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/outbox"
 )
@@ -41,7 +42,7 @@ func (t *Table) IsGuess() bool { return t.layout != nil }
 // the outbox must keep its guesses. readsMark means that the mark selects the rows to send.
 func (t *Table) RefuseGuesses(ctx context.Context, conn *replication.Conn, readsMark bool) error {
 	var refusals []error
-	if needsMark := readsMark || t.After != AfterKeep; needsMark && t.IsGuess() && t.Published == "1" {
+	if needsMark := readsMark || t.After != connector.AfterKeep; needsMark && t.IsGuess() && t.Published == "1" {
 		strict := *t
 		strict.layout = &layout{noNumbers: true}
 		doubt, err := strict.SampleGuess(ctx, conn) // the values only help the user

@@ -14,8 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 	"github.com/walrelay/walrelay/snapshot"
 )
 

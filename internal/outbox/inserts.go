@@ -12,10 +12,10 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // Inserts decides which streamed inserts into an outbox are no events, because they are copies, and gives the others
@@ -67,8 +67,8 @@ type insertedTable struct {
 	sentLog, skippedLog connect.LogLimiter
 }
 
-// Decide returns the fate of a streamed change, or a *waiting.WaitError. It may change the values of an event. m may be
-// nil.
+// Decide returns the fate of a streamed change, or a *undelivered.WaitError. It may change the values of an event. m
+// may be nil.
 func (m *Inserts) Decide(ctx context.Context, c *replication.Change) (Fate, error) {
 	if m == nil || len(m.Skip) == 0 || c.Op != replication.OpCreate {
 		return Sent, nil

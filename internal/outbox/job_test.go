@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -61,14 +62,14 @@ func TestStatementsThatMarkAndDelete(t *testing.T) {
 		want   string
 	}{
 		"mark": {
-			Target{Table: Table{OID: 7, Schema: "public", Name: "outbox", After: AfterMark, EventID: "event_id", Mark: "published_at", Pending: `"published_at" IS NULL`, Published: "pg_catalog.now()"}, Key: []string{"id", "event_id"}},
+			Target{Table: Table{OID: 7, Schema: "public", Name: "outbox", After: connector.AfterMark, EventID: "event_id", Mark: "published_at", Pending: `"published_at" IS NULL`, Published: "pg_catalog.now()"}, Key: []string{"id", "event_id"}},
 			[]string{"bigint", "uuid"},
 			`WITH work AS (UPDATE "public"."outbox" AS t SET "published_at" = pg_catalog.now() FROM ROWS FROM (pg_catalog.unnest($1::pg_catalog.text[]), pg_catalog.unnest($2::pg_catalog.text[])) AS k(k0, k1)` +
 				` WHERE pg_catalog.to_regclass('"public"."outbox"')::pg_catalog.oid = 7 AND t."id" = k.k0::bigint AND t."event_id" = k.k1::uuid AND coalesce("published_at" IS NULL, false))` +
 				` SELECT pg_catalog.to_regclass('"public"."outbox"')::pg_catalog.oid = 7, false`,
 		},
 		"delete, names that want quotes": {
-			Target{Table: Table{OID: 8, Schema: `S "x's"`, Name: "out box", After: AfterDelete, EventID: "Id"}, Key: []string{"Id"}},
+			Target{Table: Table{OID: 8, Schema: `S "x's"`, Name: "out box", After: connector.AfterDelete, EventID: "Id"}, Key: []string{"Id"}},
 			[]string{`"S ""x""".kind`},
 			`WITH work AS (DELETE FROM "S ""x's"""."out box" AS t USING ROWS FROM (pg_catalog.unnest($1::pg_catalog.text[])) AS k(k0)` +
 				` WHERE pg_catalog.to_regclass('"S ""x''s"""."out box"')::pg_catalog.oid = 8 AND t."Id" = k.k0::"S ""x""".kind)` +
@@ -76,7 +77,7 @@ func TestStatementsThatMarkAndDelete(t *testing.T) {
 				` ROWS FROM (pg_catalog.unnest($1::pg_catalog.text[])) AS k(k0) WHERE t."Id" = k.k0::"S ""x""".kind)`,
 		},
 		"without a key": {
-			Target{Table: Table{OID: 9, Schema: "public", Name: "o", After: AfterDelete, EventID: "id"}, Key: []string{"id"}, NoUniqueKey: true},
+			Target{Table: Table{OID: 9, Schema: "public", Name: "o", After: connector.AfterDelete, EventID: "id"}, Key: []string{"id"}, NoUniqueKey: true},
 			[]string{"text"},
 			`WITH work AS (DELETE FROM "public"."o" AS t USING ROWS FROM (pg_catalog.unnest($1::pg_catalog.text[])) AS k(k0) WHERE pg_catalog.to_regclass('"public"."o"')::pg_catalog.oid = 9 AND t."id" = k.k0::text` +
 				` AND NOT EXISTS (SELECT FROM "public"."o" o WHERE o."id" = t."id" AND (o.tableoid, o.ctid) <> (t.tableoid, t.ctid))) SELECT pg_catalog.to_regclass('"public"."o"')::pg_catalog.oid = 9,` +

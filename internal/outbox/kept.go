@@ -10,8 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Kept has, by OID, the tables that ran with after: keep before their rows were marked or deleted. Rows of transactions
@@ -42,7 +41,7 @@ func FindKept(
 	kept, skipped := Kept{}, Skipped{}
 	for _, t := range targets {
 		m := cp.Members[t.String()]
-		streamed := m.Outbox && m.OID == t.OID && memberstate.IsCaptured(m)
+		streamed := m.Outbox && m.OID == t.OID && checkpoint.IsCaptured(m)
 		allRead := cp.Tables[t.OID].State == checkpoint.TableDone || !hasBacklog(t.Entry)
 		if stored, ok := marked[t.OID]; ok {
 			kept[t.OID] = stored.KeptBelow
@@ -64,7 +63,7 @@ func FindKept(
 
 func nextXID(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 	var xid int64
-	err := pertable.QueryOnce(ctx, conn, "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8").
+	err := postgres.QueryOnce(ctx, conn, "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8").
 		Scan(&xid)
 	if err != nil {
 		return 0, fmt.Errorf("read the next transaction id: %w", err)

@@ -12,12 +12,12 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -76,7 +76,7 @@ func NewTarget(ctx context.Context, conn *pgx.Conn, t Table) (*Target, error) {
 // readTarget is NewTarget without the server's check of the statement.
 func readTarget(ctx context.Context, conn *pgx.Conn, t Table) (*Target, error) {
 	target := &Target{Table: t}
-	if t.After == AfterMark && t.Mark == "" {
+	if t.After == connector.AfterMark && t.Mark == "" {
 		return nil, NoMark(advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("outbox table %s has no column to mark: neither published_at (a timestamp that is "+
 				"NULL in a new row) nor status (an integer, a text or an enum)", t.String()),
@@ -125,7 +125,7 @@ func prepared(ctx context.Context, conn *pgx.Conn, targets []*Target) (valid []*
 		statements = append(statements, t.sql)
 	}
 	var problems []error
-	for i, err := range pgsession.PrepareEach(ctx, conn, statements) {
+	for i, err := range postgres.PrepareEach(ctx, conn, statements) {
 		if err == nil || isLocked(err) {
 			valid = append(valid, targets[i])
 		} else {
@@ -152,7 +152,7 @@ func (t *Target) refuseStatement(err error) error {
 
 // readKey loads the columns that identify a row.
 func (t *Target) readKey(ctx context.Context, conn *pgx.Conn) error {
-	err := pertable.QueryTable(ctx, conn, `
+	err := postgres.QueryTable(ctx, conn, `
 SELECT array_agg(a.attname::text ORDER BY k.ord)
   FROM pg_catalog.pg_index i, unnest(i.indkey) WITH ORDINALITY AS k(attnum, ord), pg_catalog.pg_attribute a
  WHERE i.indrelid = $1 AND `+catalogsql.UniqueIndex+` AND i.indexprs IS NULL
@@ -192,11 +192,11 @@ func (t *Table) checkPrivileges(ctx context.Context, conn *pgx.Conn, key []strin
 		schema, reads, writes, rowsFiltered bool
 	)
 	read := key
-	if t.After == AfterMark && !slices.Contains(read, t.Mark) {
+	if t.After == connector.AfterMark && !slices.Contains(read, t.Mark) {
 		read = append(slices.Clone(key), t.Mark)
 	}
 	written := cmp.Or(t.Mark, t.EventID) // without a mark, a placeholder that always exists
-	err := pertable.QueryTable(ctx, conn, `
+	err := postgres.QueryTable(ctx, conn, `
 SELECT quote_ident(current_user), quote_ident(`+catalogsql.Grantee("current_user")+`),
        has_schema_privilege(c.relnamespace, 'USAGE'),
        (SELECT bool_and(has_column_privilege(c.oid, attnum, 'SELECT')) FROM pg_catalog.pg_attribute
@@ -211,7 +211,7 @@ SELECT quote_ident(current_user), quote_ident(`+catalogsql.Grantee("current_user
 		return fmt.Errorf("read privileges on %s: %w", t.String(), err)
 	}
 	grant := "DELETE"
-	if t.After == AfterMark {
+	if t.After == connector.AfterMark {
 		grant = "UPDATE (" + quoting.SQLName(t.Mark) + ")"
 	}
 	switch {
@@ -240,7 +240,7 @@ SELECT quote_ident(current_user), quote_ident(`+catalogsql.Grantee("current_user
 
 // readColumns loads the attribute numbers of Key and returns the SQL types.
 func (t *Target) readColumns(ctx context.Context, conn *pgx.Conn) (types []string, err error) {
-	err = pertable.QueryTable(ctx, conn, `
+	err = postgres.QueryTable(ctx, conn, `
 SELECT array_agg(pg_catalog.format_type(a.atttypid, a.atttypmod) ORDER BY c.ord), array_agg(a.attnum ORDER BY c.ord)
   FROM unnest($2::text[]) WITH ORDINALITY AS c(name, ord)
   JOIN pg_catalog.pg_attribute a ON a.attrelid = $1 AND a.attname = c.name AND NOT a.attisdropped`,
@@ -272,7 +272,7 @@ func (t *Target) statement(types []string) string {
 			"AND (o.tableoid, o.ctid) <> (t.tableoid, t.ctid))", t.SQL(), t.equals("o."+id, "t."+id, types[0]))
 	}
 	foundNone := "false"
-	if t.After == AfterDelete {
+	if t.After == connector.AfterDelete {
 		// This sees the rows from before the delete. RETURNING would fail beside a rule such as DO INSTEAD UPDATE.
 		foundNone = fmt.Sprintf("NOT EXISTS (SELECT FROM %s AS t, %s WHERE %s)", t.SQL(), keys, where)
 	} else {
@@ -283,7 +283,7 @@ func (t *Target) statement(types []string) string {
 
 // change returns the UPDATE or DELETE for the rows that a condition joins to keys.
 func (t *Target) change(keys, where string) string {
-	if t.After == AfterDelete {
+	if t.After == connector.AfterDelete {
 		return fmt.Sprintf("DELETE FROM %s AS t USING %s WHERE %s AND %s", t.SQL(), keys, t.hasItsName(), where)
 	}
 	return fmt.Sprintf("UPDATE %s AS t SET %s FROM %s WHERE %s AND %s", t.SQL(), t.Set(), keys, t.hasItsName(), where)

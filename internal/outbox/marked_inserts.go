@@ -6,10 +6,11 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/checkpoint/advise"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // anyZone exceeds the offset of every time zone.
@@ -96,7 +97,7 @@ func (m *Inserts) findMark(ctx context.Context, t *insertedTable, xid checkpoint
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookup.Timeout)
 	defer cancel()
-	if t.Table, err = ReadTable(ctx, m.Conn, m.Router, t.rel, AfterKeep); err != nil {
+	if t.Table, err = ReadTable(ctx, m.Conn, m.Router, t.rel, connector.AfterKeep); err != nil {
 		return err
 	}
 	t.column = t.columnOf(t.Mark)

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/rs/zerolog"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/base/testhook"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -55,7 +55,7 @@ func (m *Marker) run(ctx context.Context) {
 	defer close(m.ended)
 	defer m.disconnect(ctx)
 	for {
-		j, ok := pgsession.Idle(ctx, m.conn, m.disconnect, m.jobs)
+		j, ok := postgres.Idle(ctx, m.conn, m.disconnect, m.jobs)
 		if !ok {
 			return
 		}
@@ -87,7 +87,7 @@ func configure(ctx context.Context, conn *pgx.Conn) error {
 	if commit == "off" {
 		commit = "local"
 	}
-	return pgsession.Set(ctx, conn, pgsession.Settings{
+	return postgres.Set(ctx, conn, postgres.Settings{
 		"lock_timeout": fmt.Sprint(LockWait.Milliseconds()), "statement_timeout": fmt.Sprint(statementTimeout.Milliseconds()),
 		"default_transaction_isolation": "read committed", "default_transaction_read_only": "off",
 		"row_security": "off", "synchronous_commit": commit, "idle_session_timeout": "0", "jit": "off",
@@ -138,14 +138,14 @@ func (m *Marker) do(ctx context.Context, j *Job) error {
 	if !j.selectVisible(seen) {
 		return nil
 	}
-	killpoint.KillAt(killpoint.Marking)
+	testhook.KillAt(testhook.Marking)
 	// A single statement keeps the transaction short. Its snapshot is newer than the one checked above.
 	foundNone, err := j.Target.run(ctx, m.conn, j.parameters())
 	if err != nil {
 		return fmt.Errorf("%s rows of %s: %w", j.Target.After, j.Target.String(), err)
 	}
 	j.foundNone = foundNone
-	killpoint.KillAt(killpoint.Marked)
+	testhook.KillAt(testhook.Marked)
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -166,7 +167,7 @@ func TestRowsAreFoundByKeysOfEveryType(t *testing.T) {
 				s.Exec("INSERT INTO outbox (id) VALUES (8)")
 				other = " AND id = 7"
 			}
-			target := s.target(byPublishedAt(s, AfterMark))
+			target := s.target(byPublishedAt(s, connector.AfterMark))
 			if loose := other != ""; target.NoUniqueKey != loose {
 				t.Errorf("loose %t, key %v", target.NoUniqueKey, target.Key)
 			}
@@ -174,7 +175,7 @@ func TestRowsAreFoundByKeysOfEveryType(t *testing.T) {
 			if got := s.Value("SELECT count(*) FROM outbox WHERE published_at IS NOT NULL"); got != "1" {
 				t.Errorf("%s rows are marked, want 1: %s", got, target.sql)
 			}
-			target = s.target(byPublishedAt(s, AfterDelete))
+			target = s.target(byPublishedAt(s, connector.AfterDelete))
 			s.must(s.mark(target, "published_at IS NOT NULL"))
 			if got := s.Value("SELECT count(*) FROM outbox WHERE published_at IS NOT NULL"); got != "0" {
 				t.Errorf("%s rows are left: %s", got, target.sql)
@@ -193,7 +194,7 @@ func TestMarksOfEveryKind(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newStand(t, "CREATE TYPE kind AS ENUM ('new', 'processed'); CREATE TABLE outbox (id bigint, event_id int, status "+tt.column+", PRIMARY KEY (id, event_id)) PARTITION BY RANGE (id);"+
 				"CREATE TABLE o1 PARTITION OF outbox FOR VALUES FROM (0) TO (5); CREATE TABLE o2 PARTITION OF outbox DEFAULT; INSERT INTO outbox (id, event_id) SELECT g, g FROM generate_series(1, 9) g")
-			target := s.target(Table{Schema: "public", Name: "outbox", OID: s.oid("outbox"), After: AfterMark, EventID: "event_id", Mark: "status", Pending: tt.pending, Published: tt.published})
+			target := s.target(Table{Schema: "public", Name: "outbox", OID: s.oid("outbox"), After: connector.AfterMark, EventID: "event_id", Mark: "status", Pending: tt.pending, Published: tt.published})
 			s.must(s.mark(target, "id BETWEEN 3 AND 7"))
 			if got := s.Value("SELECT string_agg(id::text, ',' ORDER BY id) FROM outbox WHERE status::text = $1", tt.want); got != "3,4,5,6,7" {
 				t.Errorf("marked: %s", got)
@@ -205,7 +206,7 @@ func TestMarksOfEveryKind(t *testing.T) {
 // The application's concurrent changes to a row are kept and are not an error.
 func TestRowsThatTheApplicationHasChangedAreLeftAlone(t *testing.T) {
 	s := newStand(t, schema)
-	target := s.target(byPublishedAt(s, AfterMark))
+	target := s.target(byPublishedAt(s, connector.AfterMark))
 	var j Job
 	j.Reset(target)
 	s.add(&j, "true")
@@ -230,7 +231,7 @@ func TestRowsThatTheApplicationHasChangedAreLeftAlone(t *testing.T) {
 func TestADeleteReportsThatItsRowsWereGoneAndWorksBesideARule(t *testing.T) {
 	s := newStand(t, `CREATE TABLE outbox (event_id int PRIMARY KEY, published_at timestamptz); INSERT INTO outbox VALUES (1), (2);
 CREATE RULE soft AS ON DELETE TO outbox DO INSTEAD UPDATE outbox SET published_at = now() WHERE event_id = OLD.event_id`)
-	target := s.target(byPublishedAt(s, AfterDelete))
+	target := s.target(byPublishedAt(s, connector.AfterDelete))
 	for id, wereGone := range map[string]bool{"1": false, "3": true} {
 		j := &Job{}
 		j.Reset(target)
@@ -243,7 +244,7 @@ CREATE RULE soft AS ON DELETE TO outbox DO INSTEAD UPDATE outbox SET published_a
 
 func TestAnEventThatIsThereTwiceIsLeftAloneWithoutAKey(t *testing.T) {
 	s := newStand(t, `CREATE TABLE outbox (event_id int, published_at timestamptz); INSERT INTO outbox VALUES (1), (2), (2), (3)`)
-	for after, want := range map[string]string{AfterMark: "2", AfterDelete: "2"} {
+	for after, want := range map[string]string{connector.AfterMark: "2", connector.AfterDelete: "2"} {
 		s.must(s.mark(s.target(byPublishedAt(s, after)), "true"))
 		if got := s.Value("SELECT count(*) FROM outbox WHERE published_at IS NULL"); got != want {
 			t.Errorf("%s: %s rows are not marked, want the two", after, got)
@@ -254,7 +255,7 @@ func TestAnEventThatIsThereTwiceIsLeftAloneWithoutAKey(t *testing.T) {
 // Lock waits are bounded, and in a deadlock the marker yields to the application.
 func TestLocksOfTheApplication(t *testing.T) {
 	s := newStand(t, schema)
-	target := s.target(byPublishedAt(s, AfterMark))
+	target := s.target(byPublishedAt(s, connector.AfterMark))
 	app := s.connect()
 	exec := func(sql string) {
 		t.Helper()
@@ -281,7 +282,7 @@ func TestLocksOfTheApplication(t *testing.T) {
 	// The marker holds the rows before 5 and waits for it; the application, which holds 5,
 	// asks for one of those.
 	var j Job
-	j.Reset(s.target(byPublishedAt(s, AfterDelete)))
+	j.Reset(s.target(byPublishedAt(s, connector.AfterDelete)))
 	s.add(&j, "true")
 	s.Do(&j)
 	harness.WaitFor(t, "the marker to wait for row 5", harness.DefaultTimeout, func() (bool, error) {
@@ -309,7 +310,7 @@ func TestLocksOfTheApplication(t *testing.T) {
 		t.Errorf("%s rows are left", got)
 	}
 	exec("BEGIN; LOCK TABLE outbox")
-	s.target(byPublishedAt(s, AfterMark)) // startup does not block on the lock
+	s.target(byPublishedAt(s, connector.AfterMark)) // startup does not block on the lock
 	var again Job
 	again.Reset(target)
 	again.LockWait = 20 * time.Millisecond
@@ -333,7 +334,7 @@ func TestSettingsAndConnectionsThatAreInTheWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	dsn.User = url.UserPassword(role, "x")
-	target := s.target(byPublishedAt(s, AfterMark))
+	target := s.target(byPublishedAt(s, connector.AfterMark))
 	s.Marker = NewMarker(t.Context(), replication.NewConnector(dsn.String(), "walrelay_test"), zerolog.Nop())
 	t.Cleanup(s.Close)
 	s.must(s.mark(target, "id = 1"))
@@ -356,12 +357,12 @@ func TestSettingsAndConnectionsThatAreInTheWay(t *testing.T) {
 // An altered table is distinguished from one that is blocked by another session.
 func TestTablesThatChange(t *testing.T) {
 	s := newStand(t, schema)
-	target := s.target(byPublishedAt(s, AfterMark))
+	target := s.target(byPublishedAt(s, connector.AfterMark))
 	s.Exec("ALTER TABLE outbox RENAME COLUMN id TO number")
 	if j := s.mark(target.ByEvent(), "number = 1"); j.Err != nil {
 		t.Errorf("by the event's id: %v", j.Err)
 	}
-	renamed := s.target(byPublishedAt(s, AfterMark))
+	renamed := s.target(byPublishedAt(s, connector.AfterMark))
 	if !renamed.SameKey(target) || renamed.Same(target) || !slices.Equal(renamed.Key, []string{"number", "event_id"}) {
 		t.Errorf("the key %v of columns %v is not %v of columns %v", renamed.Key, renamed.columns, target.Key, target.columns)
 	}
@@ -373,7 +374,7 @@ func TestTablesThatChange(t *testing.T) {
 	}
 	s.must(s.mark(renamed, "number = 3"))
 	s.Exec("ALTER TABLE outbox DROP CONSTRAINT outbox_pkey")
-	if loose := s.target(byPublishedAt(s, AfterMark)); loose.SameKey(renamed) || !loose.NoUniqueKey || loose.ByEvent() != loose {
+	if loose := s.target(byPublishedAt(s, connector.AfterMark)); loose.SameKey(renamed) || !loose.NoUniqueKey || loose.ByEvent() != loose {
 		t.Errorf("key %v without a primary key", loose.Key)
 	}
 	s.Exec("DROP TABLE outbox")
@@ -384,7 +385,7 @@ func TestTablesThatChange(t *testing.T) {
 
 // After a table rotation, rows of the new table are not touched, even by a statement that waited for the rotation.
 func TestARowOfTheTableThatTookTheNameIsLeftAlone(t *testing.T) {
-	for _, after := range []string{AfterMark, AfterDelete} {
+	for _, after := range []string{connector.AfterMark, connector.AfterDelete} {
 		t.Run(after, func(t *testing.T) {
 			s := newStand(t, schema)
 			target := s.target(byPublishedAt(s, after))
@@ -426,14 +427,14 @@ func TestARowOfTheTableThatTookTheNameIsLeftAlone(t *testing.T) {
 
 func TestWhatCannotBeMarkedIsRefused(t *testing.T) {
 	s := newStand(t, schema)
-	table := byPublishedAt(s, AfterMark)
+	table := byPublishedAt(s, connector.AfterMark)
 	table.Mark = ""
 	_, err := NewTarget(t.Context(), s.connect(), table)
 	var refusal *checkpoint.Refusal
 	if !errors.As(err, &refusal) || !strings.Contains(refusal.Remedy, "ADD COLUMN published_at") {
 		t.Errorf("no mark: %v", err)
 	}
-	table = byPublishedAt(s, AfterMark)
+	table = byPublishedAt(s, connector.AfterMark)
 	table.Published = "'processed'"
 	if _, err = NewTarget(t.Context(), s.connect(), table); !errors.As(err, &refusal) {
 		t.Errorf("a mark that the column does not take: %v", err)
@@ -443,7 +444,7 @@ func TestWhatCannotBeMarkedIsRefused(t *testing.T) {
 // A row is touched only once its transaction can be seen.
 func TestRowsOfTransactionsThatCannotBeSeenWait(t *testing.T) {
 	s := newStand(t, schema)
-	target := s.target(byPublishedAt(s, AfterMark))
+	target := s.target(byPublishedAt(s, connector.AfterMark))
 	app := s.connect()
 	if _, err := app.Exec(t.Context(), "BEGIN"); err != nil {
 		t.Fatal(err)
@@ -502,7 +503,7 @@ func TestSkipLockedCannotReplaceBisection(t *testing.T) {
 	skipLockedFails("id > 2", replication.CodeInsufficientPrivilege)
 
 	// The marker needs no UPDATE privilege to delete.
-	target, err := NewTarget(t.Context(), conn, byPublishedAt(s, AfterDelete))
+	target, err := NewTarget(t.Context(), conn, byPublishedAt(s, connector.AfterDelete))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -45,7 +45,7 @@ func (t *Table) ReadSerial(ctx context.Context, conn *replication.Conn) error {
 	if !t.Order.Sequence.rowNumber {
 		return nil
 	}
-	if err := pertable.QueryTable(ctx, conn, sequencesSQL, t.OID, t.Order.Lead).Scan(&t.Order.Serial, &t.Order.Blocks); err != nil {
+	if err := postgres.QueryTable(ctx, conn, sequencesSQL, t.OID, t.Order.Lead).Scan(&t.Order.Serial, &t.Order.Blocks); err != nil {
 		return fmt.Errorf("look up the sequence of %s: %w", t, err)
 	}
 	return nil

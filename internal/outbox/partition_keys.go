@@ -7,9 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // partitionColumnsSQL lists the columns by which a table is partitioned, at any level. An expression has no name.
@@ -37,7 +37,7 @@ func withPartitionsKey(
 	if keyed.PrimaryKey, err = lookup.PartitionsKey(ctx, conn, rel); err != nil || keyed.PrimaryKey == nil {
 		return rel, k, err
 	}
-	if err := pertable.QueryTable(ctx, conn, partitionColumnsSQL, rel.OID).Scan(&k.rest); err != nil {
+	if err := postgres.QueryTable(ctx, conn, partitionColumnsSQL, rel.OID).Scan(&k.rest); err != nil {
 		return nil, k, fmt.Errorf("read the partition columns of %s.%s: %w", rel.Schema, rel.Name, err)
 	}
 	if slices.ContainsFunc(k.rest, func(name string) bool { return !slices.Contains(facts.NotNull, name) }) {

@@ -17,8 +17,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -173,7 +172,7 @@ func (p *Pending) countRepeatedly(ctx context.Context, primary replication.Conne
 		if conn != nil && conn.IsClosed() {
 			conn = nil
 		}
-		if _, ok := pgsession.Idle(ctx, conn, release, time.After(pause)); !ok {
+		if _, ok := postgres.Idle(ctx, conn, release, time.After(pause)); !ok {
 			return
 		}
 	}
@@ -185,7 +184,7 @@ func closeQuietly(ctx context.Context, conn *pgx.Conn) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	_ = pgsession.Close(ctx, conn) // nothing depends on it
+	_ = postgres.Close(ctx, conn) // nothing depends on it
 }
 
 // report logs when counting fails and when it recovers.
@@ -202,23 +201,23 @@ func (p *Pending) report(err error) {
 func (p *Pending) countAll(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*statementTimeout)
 	defer cancel()
-	tables, listErr := pgsession.Get(ctx, conn, func() ([]Table, error) { return p.tables(ctx, conn) })
+	tables, listErr := postgres.Get(ctx, conn, func() ([]Table, error) { return p.tables(ctx, conn) })
 	if listErr != nil && len(tables) == 0 {
 		return listErr
 	}
-	limit := pgsession.Settings{"statement_timeout": fmt.Sprint(pendingTimeout.Milliseconds())}
-	if err := pgsession.Set(ctx, conn, limit); err != nil {
+	limit := postgres.Settings{"statement_timeout": fmt.Sprint(pendingTimeout.Milliseconds())}
+	if err := postgres.Set(ctx, conn, limit); err != nil {
 		return fmt.Errorf("set statement_timeout: %w", err)
 	}
 	if listErr == nil { // otherwise the list is incomplete
 		p.forget(tables)
 	}
 	p.offsets = nil
-	defer pertable.ReadTogether(conn, nil)() // for the next transaction id
+	defer postgres.ReadTogether(conn, nil)() // for the next transaction id
 	var counts []Count
 	problems := []error{listErr}
 	for i := range tables {
-		w, err := pgsession.Get(ctx, conn, func() (Count, error) { return p.count(ctx, conn, &tables[i]) })
+		w, err := postgres.Get(ctx, conn, func() (Count, error) { return p.count(ctx, conn, &tables[i]) })
 		if err == nil {
 			counts = append(counts, w)
 			continue

@@ -11,7 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Failing to count one table does not affect the others, and a dropped table leaves no stale count.
@@ -19,7 +20,7 @@ func TestPendingRowsOfSeveralTables(t *testing.T) {
 	s := newStand(t, schema+`; CREATE TABLE plain (event_id int, status int); INSERT INTO plain VALUES (1, 0), (2, NULL), (3, 1);
 		CREATE TABLE old (event_id int, created_at timestamp); INSERT INTO old VALUES (1, now() - interval '90 s'), (2, now())`)
 	broken := Table{Schema: "public", Name: "broken", OID: 1, Pending: "true"}
-	tables := []Table{broken, byPublishedAt(s, AfterMark), {Schema: "public", Name: "plain", Pending: `"status" IS DISTINCT FROM 1`}, {Schema: "public", Name: "old", Created: "created_at"}}
+	tables := []Table{broken, byPublishedAt(s, connector.AfterMark), {Schema: "public", Name: "plain", Pending: `"status" IS DISTINCT FROM 1`}, {Schema: "public", Name: "old", Created: "created_at"}}
 	p := NewPending(prometheus.NewRegistry())
 	misfit := errors.New("public.misfit does not match")
 	p.tables = func(context.Context, *pgx.Conn) ([]Table, error) { return tables, misfit }
@@ -62,7 +63,7 @@ func TestClosingAnInterruptedCountWaitsForItsCancelRequest(t *testing.T) {
 	if _, err := conn.Exec(ctx, "SELECT pg_sleep(60)"); err == nil {
 		t.Fatal("the query was not interrupted")
 	}
-	if err := pgsession.Close(t.Context(), conn); err != nil {
+	if err := postgres.Close(t.Context(), conn); err != nil {
 		t.Fatal(err)
 	}
 	select {

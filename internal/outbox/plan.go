@@ -8,7 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // An outbox's statistics usually say that no row is pending, or that the table is empty. They are most wrong after an
@@ -20,7 +21,7 @@ func Opaque(condition string) string { return "coalesce(" + condition + ", false
 
 // readIndexed finds out whether an index finds the rows by their key. INHERITS children do not get their parent's.
 func (t *Target) readIndexed(ctx context.Context, conn *pgx.Conn) error {
-	err := pertable.QueryTable(ctx, conn, `
+	err := postgres.QueryTable(ctx, conn, `
 SELECT EXISTS (SELECT FROM pg_catalog.pg_index i
                 WHERE i.indrelid = c.oid AND i.indisvalid AND i.indpred IS NULL AND i.indkey[0] = $2)
        AND (c.relkind = 'p' OR NOT c.relhassubclass),
@@ -63,7 +64,7 @@ func (t *Target) placeStatement(types []string) string {
 		}
 	}
 	search[0] = t.equals(order[0], "k.k0", types[0]) // it keeps the order too, and lets the next column end the search
-	if t.After == AfterMark {
+	if t.After == connector.AfterMark {
 		wanted = append(wanted, "("+t.Pending+")")
 	}
 	isWanted, inPartition := Opaque(strings.Join(wanted, " AND ")), strings.Join(prune, " AND ")
@@ -74,7 +75,7 @@ func (t *Target) placeStatement(types []string) string {
 		" AND "+isWanted)
 	return fmt.Sprintf(`WITH keys AS MATERIALIZED (SELECT %s), found AS MATERIALIZED (%s), work AS (%s RETURNING 1)
 SELECT %s, %t AND NOT EXISTS (SELECT FROM found), (SELECT count(*) FROM found) = (SELECT count(*) FROM work)`,
-		strings.Join(keys, ", "), found, work, t.hasItsName(), t.After == AfterDelete)
+		strings.Join(keys, ", "), found, work, t.hasItsName(), t.After == connector.AfterDelete)
 }
 
 // plannerSettings returns the SQL that must precede the statements. It makes them search the index for each key.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -43,7 +44,7 @@ CREATE INDEX ON outbox (created_at) WHERE published_at IS NULL;
 INSERT INTO outbox SELECT FROM generate_series(1, 1000); DELETE FROM outbox WHERE id < 1000`)
 			s.Exec("VACUUM ANALYZE outbox")
 			s.Exec("INSERT INTO outbox SELECT FROM generate_series(1, 8000)")
-			for _, after := range []string{AfterMark, AfterDelete} {
+			for _, after := range []string{connector.AfterMark, connector.AfterDelete} {
 				for _, plans := range []string{"force_custom_plan", "force_generic_plan"} {
 					var j Job
 					j.Reset(s.target(byPublishedAt(s, after)))
@@ -100,7 +101,7 @@ func (s *stand) measure(j *Job, plans string) (changed, read, buffers int) {
 
 // The row has another ctid once the application commits.
 func TestARowThatIsUpdatedDuringItsMarkIsMarked(t *testing.T) {
-	for _, after := range []string{AfterMark, AfterDelete} {
+	for _, after := range []string{connector.AfterMark, connector.AfterDelete} {
 		t.Run(after, func(t *testing.T) {
 			s := newStand(t, schema)
 			var j Job

@@ -15,7 +15,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
@@ -45,7 +45,7 @@ func readMarkColumn(
 	ctx context.Context, conn *pgx.Conn, oid uint32, name string,
 ) (c markColumn, found bool, err error) {
 	c.name = name
-	err = pertable.QueryTable(ctx, conn, `
+	err = postgres.QueryTable(ctx, conn, `
 WITH RECURSIVE a AS (
   SELECT * FROM pg_catalog.pg_attribute WHERE attrelid = $1 AND attname = $2 AND attnum > 0 AND NOT attisdropped
 ), chain(oid) AS (

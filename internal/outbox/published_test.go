@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/routing"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lookup"
 	events "github.com/walrelay/walrelay/router/outbox"
 )
 
@@ -26,13 +26,13 @@ func (s *stand) read(t *testing.T, conn *replication.Conn, columns string, o eve
 		t.Fatal(err)
 	}
 	o.Schema, o.Table, o.Topic = "public", "outbox", "events"
-	r, err := routing.NewStaticRouter(routing.RouterInput{
+	r, err := connector.NewStaticRouter(connector.RouterInput{
 		Options: router.Options{Outbox: []events.Options{o}}, Lookup: lookup.New(t.Context(), conn),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ReadTable(t.Context(), conn, r, described[oid], AfterMark)
+	return ReadTable(t.Context(), conn, r, described[oid], connector.AfterMark)
 }
 
 func TestSelectingMarkingAndVerifyingAgreeOnWhatIsPublished(t *testing.T) {

@@ -6,15 +6,16 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // Questions makes an insert that may be a copy wait for the operator's answer (DESIGN.md, "Copied rows").
 type Questions struct {
 	Send  map[string]bool // by entry: marked-inserts is send
-	After AfterPolicies
-	// Answer returns a *waiting.WaitError if the operator has given none.
+	After connector.AfterPolicies
+	// Answer returns a *undelivered.WaitError if the operator has given none.
 	Answer func(extras.FailedEvent) (send bool, err error)
 	State  CopyState
 
@@ -99,7 +100,7 @@ func (m *Inserts) ask(ctx context.Context, t *insertedTable, c *replication.Chan
 	if fate == LeftOut {
 		return LeftOut, nil
 	}
-	if s.run != waiting.CopyMarked || marked {
+	if s.run != undelivered.CopyMarked || marked {
 		s.run = ""
 	}
 	if s.former != 0 && !s.settled {
@@ -115,13 +116,13 @@ func (m *Inserts) suspect(
 ) (reason string, err error) {
 	if marked && !glob.Value(m.Questions.Send, t.Entry) {
 		if sure, err := m.isSureOfMark(ctx, t, c.Txn); sure || err != nil {
-			return waiting.CopyMarked, err
+			return undelivered.CopyMarked, err
 		}
 	}
 	isUndecidedReplacement := s.doubt == "" && s.former != 0
 	if isUndecidedReplacement && (!s.checked || t.isOld(c)) { // a copy need not begin with its oldest row
 		s.checked = true
-		s.doubt, err = m.lookUp(ctx, t, c, waiting.CopyReplacement, func(ctx context.Context) (bool, error) {
+		s.doubt, err = m.lookUp(ctx, t, c, undelivered.CopyReplacement, func(ctx context.Context) (bool, error) {
 			return m.mayCopyFormer(ctx, t, c, s.former)
 		})
 		if s.doubt != "" && s.settled { // the next session asks about the whole transaction
@@ -130,7 +131,7 @@ func (m *Inserts) suspect(
 		}
 	}
 	if s.doubt == "" && len(s.leaves) > 0 && err == nil {
-		s.doubt, err = m.lookUp(ctx, t, c, waiting.CopyPartition, func(ctx context.Context) (bool, error) {
+		s.doubt, err = m.lookUp(ctx, t, c, undelivered.CopyPartition, func(ctx context.Context) (bool, error) {
 			return createdBesideDefault(ctx, m.Conn, c, s.leaves)
 		})
 		s.leaves = nil
@@ -140,7 +141,7 @@ func (m *Inserts) suspect(
 
 // answer returns and records the operator's answer for the rest of the transaction of c.
 func (m *Inserts) answer(t *insertedTable, s *questioned, c *replication.Change, reason, id string) (Fate, error) {
-	send, err := m.Questions.Answer(waiting.Copy(t.Entry, id, reason, c.Txn.CommitLSN))
+	send, err := m.Questions.Answer(undelivered.Copy(t.Entry, id, reason, c.Txn.CommitLSN))
 	if err != nil {
 		return Sent, err
 	}
@@ -169,7 +170,7 @@ func (q *Questions) leaveOut(t *insertedTable, c *replication.Change, reason str
 	s := q.of(c)
 	rows := checkpoint.LeftOut{
 		OID: c.Relation.OID, From: changeID(c), To: checkpoint.ChangeID{CommitLSN: s.commit + 1},
-		Marked: reason == waiting.CopyMarked,
+		Marked: reason == undelivered.CopyMarked,
 	}
 	q.State.LeaveOut(t.Entry, rows, s.run == reason)
 	s.run = reason
@@ -183,8 +184,8 @@ func (q *Questions) skipped(t *insertedTable, c *replication.Change, skip bool) 
 	switch s := q.of(c); {
 	case !skip:
 		s.run = ""
-	case s.answers[waiting.CopyMarked] != SkippedMark:
-		q.leaveOut(t, c, waiting.CopyMarked)
-		s.remember(waiting.CopyMarked, SkippedMark)
+	case s.answers[undelivered.CopyMarked] != SkippedMark:
+		q.leaveOut(t, c, undelivered.CopyMarked)
+		s.remember(undelivered.CopyMarked, SkippedMark)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/memlimit"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -109,7 +109,7 @@ func (m *Inserts) sample(ctx context.Context, t *insertedTable, c *replication.C
 	t.sampled = c.Txn.CommitTime
 	began := time.Now()
 	isPaused := !isFirst && began.Before(m.samplesFrom)
-	if isPaused || slices.ContainsFunc(c.New, func(v replication.Value) bool { return bigrow.IsCut(v.Text) }) {
+	if isPaused || slices.ContainsFunc(c.New, func(v replication.Value) bool { return memlimit.IsCut(v.Text) }) {
 		return nil
 	}
 	row, err := m.rows.sample(ctx, t, c)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/outboxname"
+	"github.com/walrelay/walrelay/internal/base/naming"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -35,7 +35,7 @@ func newSequence(rel *replication.Relation, f orderFacts) Sequence {
 		return ""
 	}
 	seq, key := f.columns.Seq, ""
-	s := Sequence{Column: seq, Certain: seq != "" && outboxname.Fold(seq) != "version", rowNumber: f.hasRowNumber()}
+	s := Sequence{Column: seq, Certain: seq != "" && naming.Fold(seq) != "version", rowNumber: f.hasRowNumber()}
 	if len(f.columns.Key) > 1 { // the last is the event id
 		key = f.columns.Key[0]
 	}

@@ -4,8 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -47,12 +46,12 @@ SELECT ARRAY(
 // FindSpared judges the migration in the open transaction of conn. Without a transaction, no outbox is spared. While
 // tables are read together, it answers as it did first, so the locks of the inspection itself do not count.
 func FindSpared(ctx context.Context, conn *replication.Conn) (Spared, error) {
-	s := pertable.KeptTogether[Spared](conn, touchedSQL)
+	s := postgres.KeptTogether[Spared](conn, touchedSQL)
 	if s.touched != nil || conn.PgConn().TxStatus() != 'T' {
 		return *s, nil
 	}
 	var touched []uint32
-	proved, err := pgsession.Optional(ctx, conn, touchedSQL, nil, &touched)
+	proved, err := postgres.Optional(ctx, conn, touchedSQL, nil, &touched)
 	if err != nil {
 		return Spared{}, fmt.Errorf("list the tables that the migration affects: %w", err)
 	}

@@ -9,9 +9,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // newRowAge is how much older than its commit a new row may be. Its writer may have waited for a migration's lock.
@@ -23,7 +24,7 @@ func (m *Inserts) lookUp(
 	ctx context.Context, t *insertedTable, c *replication.Change, reason string, shows func(context.Context) (bool, error),
 ) (string, error) {
 	question := fmt.Sprint(reason, " ", c.Txn.CommitLSN)
-	if reason == waiting.CopyReplacement { // the copy may have further batches
+	if reason == undelivered.CopyReplacement { // the copy may have further batches
 		question = fmt.Sprint(reason, " ", c.Relation.OID)
 	}
 	if m.Questions.State.Asked(t.Entry) == question {
@@ -59,7 +60,7 @@ SELECT EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_type y ON y.
 	if err != nil {
 		return false, fmt.Errorf("look up the transaction that named %s: %w", t.Entry, err)
 	}
-	marksShowDelivery := m.Questions.After.Of(t.Entry) != AfterKeep
+	marksShowDelivery := m.Questions.After.Of(t.Entry) != connector.AfterKeep
 	if named || marksShowDelivery {
 		return named, nil
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/outboxname"
+	"github.com/walrelay/walrelay/internal/base/naming"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -23,7 +23,7 @@ type Table struct {
 	OID          uint32
 	Schema, Name string
 	Entry        string // name of its outbox entry; may be a former name of the table
-	After        string // Keep, Mark or AfterDelete
+	After        string // Keep, Mark or connector.AfterDelete
 	EventID      string // the column of the event's id; empty if the id is inside a column
 	// Where is the SQL condition for rows that are events. It is empty if all are.
 	Where string
@@ -102,7 +102,7 @@ func ignoredKey(rel *replication.Relation, c outbox.Columns, entry *outbox.Optio
 			others = append(others, column.Name)
 		}
 	}
-	ignored := outboxname.IgnoredKey(others)
+	ignored := naming.IgnoredKey(others)
 	if ignored == "" {
 		return nil
 	}

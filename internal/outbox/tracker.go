@@ -10,12 +10,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // TrackerOptions configures a Tracker. Without Policies no other field is needed, and the Tracker does nothing.
 type TrackerOptions struct {
-	Policies AfterPolicies
+	Policies connector.AfterPolicies
 	// Entries maps a table's OID to its outbox entry. A table that is missing is looked up by its name.
 	Entries map[uint32]string
 	// Targets are the tables known at the start. LoadTarget loads others, and reloads those that changed.
@@ -175,7 +176,7 @@ func (t *Tracker) renamedTargets() ([]*Target, error) {
 	var targets []*Target
 	for oid, known := range t.old.Tables {
 		entry := t.o.Entries[oid]
-		if len(known.Rows) == 0 || t.o.Policies.Of(entry) == AfterKeep ||
+		if len(known.Rows) == 0 || t.o.Policies.Of(entry) == connector.AfterKeep ||
 			slices.ContainsFunc(t.o.Targets, func(target *Target) bool { return target.OID == oid }) {
 			continue
 		}
@@ -237,7 +238,7 @@ func (t *Tracker) plan(rel *replication.Relation, at Progress) (*keyPlan, error)
 	if !ok {
 		entry = rel.Schema + "." + rel.Name
 	}
-	if t.o.Policies.Of(entry) != AfterKeep {
+	if t.o.Policies.Of(entry) != connector.AfterKeep {
 		if p.lane = t.lanes[rel.OID]; p.lane == nil {
 			// The table was created or recreated since the start, or renamed before it.
 			target, err := t.o.LoadTarget(t.base, rel.OID, entry)
@@ -328,7 +329,7 @@ func (t *Tracker) Resent(c *replication.Change, at Progress) error {
 	if err != nil || p.lane == nil {
 		return err
 	}
-	if at.ByCount && p.lane.target.After == AfterDelete {
+	if at.ByCount && p.lane.target.After == connector.AfterDelete {
 		return nil // the row is all that could show a missing event
 	}
 	id := idOf(c, at)

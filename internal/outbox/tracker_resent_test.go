@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -39,7 +40,7 @@ func TestResentRowsAreFoundByTheirPlace(t *testing.T) {
 	}
 
 	b := newAfterBench(t, stored, "o")
-	b.lanes[1].target.After, b.at.ByCount = AfterDelete, true
+	b.lanes[1].target.After, b.at.ByCount = connector.AfterDelete, true
 	send(b, 5, func(c *replication.Change) error { return b.Resent(c, b.at) })
 	if b.round() {
 		t.Errorf("deleted %v, although only a count says that they were delivered", b.m.marked)

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -75,13 +76,13 @@ func newAfterBench(t *testing.T, cp checkpoint.Checkpoint, tables ...string) *af
 	t.Helper()
 	b := &afterBench{m: &fakeMarker{trouble: map[string]string{}, table: map[string]string{}, unseen: map[string]bool{}}, rels: map[string]*replication.Relation{}}
 	o := TrackerOptions{
-		Policies: AfterPolicies{}, Logger: zerolog.Nop(),
+		Policies: connector.AfterPolicies{}, Logger: zerolog.Nop(),
 		OnProblem: func(text string) { b.problem = text }, OnBlocked: func(bool) {},
 	}
 	for i, name := range tables {
 		oid := uint32(i + 1)
-		o.Policies["public."+name] = AfterMark
-		o.Targets = append(o.Targets, &Target{Table: Table{OID: oid, Schema: "public", Name: name, After: AfterMark, EventID: "id"}, Key: []string{"id"}, NoUniqueKey: true})
+		o.Policies["public."+name] = connector.AfterMark
+		o.Targets = append(o.Targets, &Target{Table: Table{OID: oid, Schema: "public", Name: name, After: connector.AfterMark, EventID: "id"}, Key: []string{"id"}, NoUniqueKey: true})
 		b.rels[name] = &replication.Relation{OID: oid, Schema: "public", Name: name, Columns: []replication.Column{{Name: "id"}}}
 	}
 	b.now, b.at.Routed = time.Unix(1000, 0), cp.Position

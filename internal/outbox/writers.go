@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -17,7 +17,7 @@ const insertOnce = "insert a new row for each event, with all its values in the 
 
 // SubscriptionWarnings names the subscriptions that write to the table or to one of its partitions.
 func (t *Table) SubscriptionWarnings(ctx context.Context, conn *replication.Conn) ([]problem.Problem, error) {
-	rows := pertable.QueryTable(ctx, conn, `
+	rows := postgres.QueryTable(ctx, conn, `
 SELECT DISTINCT s.subname::text FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_subscription_rel r ON r.srsubid = s.oid
  WHERE r.srrelid IN (SELECT $1::oid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t)
  ORDER BY 1`, t.OID)
@@ -42,7 +42,7 @@ func (t *Table) UpsertWarnings(
 	ctx context.Context, conn *replication.Conn, uses map[string][]string,
 ) ([]problem.Problem, error) {
 	// pg_get_expr would wait for a lock on the table.
-	rows := pertable.QueryTable(ctx, conn, `
+	rows := postgres.QueryTable(ctx, conn, `
 SELECT i.indexrelid::regclass::text,
        ARRAY(SELECT coalesce(a.attname::text, '') FROM pg_catalog.unnest(i.indkey[:i.indnkeyatts - 1]) k
                LEFT JOIN pg_catalog.pg_attribute a ON (a.attrelid, a.attnum) = (i.indrelid, k)),

@@ -8,12 +8,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/routing/mapping"
-	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/bindings"
+	"github.com/walrelay/walrelay/router/lineage"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // adopt removes state that is valid only on the previous server, such as horizons. It matches tables and columns by
@@ -44,7 +43,7 @@ func storedNames(cp checkpoint.Checkpoint) map[uint32]string {
 		names[oid] = p.Table
 	}
 	for table, m := range cp.Members {
-		if memberstate.IsCaptured(m) {
+		if checkpoint.IsCaptured(m) {
 			names[m.OID] = table
 		}
 	}
@@ -103,11 +102,11 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 			continue
 		}
 		here := checkpoint.Member{
-			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Audit: auditstate.AuditDecisions(m.Audit),
+			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Audit: tablestate.AuditDecisions(m.Audit),
 			KeyForm: m.KeyForm, Placement: m.Placement,
 			FormerKeyTypes: m.FormerKeyTypes, WasOutbox: m.WasOutbox,
 		}
-		if memberstate.HasLeft(m) { // a former name stays with its table
+		if checkpoint.HasLeft(m) { // a former name stays with its table
 			here.OID = cmp.Or(a.oid(m.OID), here.OID)
 		}
 		for _, layout := range m.Layouts {
@@ -115,7 +114,7 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 				here.Layouts = append(here.Layouts, checkpoint.KeyLayout{OID: here.OID, Columns: layout.Columns})
 			}
 		}
-		if memberstate.HasLeft(m) || m.Repair != nil || here.OID == 0 {
+		if checkpoint.HasLeft(m) || m.Repair != nil || here.OID == 0 {
 			here.Left = &checkpoint.CatalogPoll{}
 		}
 		kept[table] = here
@@ -141,7 +140,7 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 			here.KnownColumns[a.oid(oid)] = names
 		}
 	}
-	here.Outboxes = mapping.AdoptMappings(b, func(name string) uint32 { return a.tables[name].OID })
+	here.Outboxes = bindings.AdoptMappings(b, func(name string) uint32 { return a.tables[name].OID })
 	here.EventTables, here.Children = nil, nil
 	for _, oid := range b.EventTables {
 		if exists(oid) {

@@ -8,7 +8,6 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -82,7 +81,7 @@ func TestARewindUndoesOnlyLaterReads(t *testing.T) {
 		"joined": {Since: 30}, "earlier": {ReadAt: 20}, "later": {ReadAt: 21}, "outbox": {ReadAt: 30, Outbox: true},
 		"repairing": {ReadAt: 10, Repair: &checkpoint.Repair{}}, "left": {ReadAt: 30, Left: &checkpoint.CatalogPoll{}},
 	}
-	if got, want := memberstate.UndoneReads(members, 20), []string{"later", "repairing"}; !slices.Equal(got, want) {
+	if got, want := checkpoint.UndoneReads(members, 20), []string{"later", "repairing"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -9,8 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/tablestate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -179,7 +178,7 @@ func (m movement) moved(live checkpoint.Checkpoint) checkpoint.Checkpoint {
 
 // Rewind returns what Set makes of a checkpoint when it goes back to the end of a transaction.
 func Rewind(live checkpoint.Checkpoint, to checkpoint.LSN) checkpoint.Checkpoint {
-	return movement{to: to, undone: memberstate.UndoneReads(live.Members, to)}.moved(live)
+	return movement{to: to, undone: checkpoint.UndoneReads(live.Members, to)}.moved(live)
 }
 
 // readAll makes initial snapshots read every row, because the stream does not deliver skipped changes. A read

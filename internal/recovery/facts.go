@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/checkpoint/advise"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -81,7 +81,7 @@ func (s *session) readServer(ctx context.Context) error {
 	if err := s.Conn.QueryRow(ctx, "SELECT pg_catalog.pg_postmaster_start_time()").Scan(&f.ServerStart); err != nil {
 		return fmt.Errorf("read the server's start time: %w", err)
 	}
-	replay, err := pgsession.ReadReplay(ctx, s.Conn)
+	replay, err := postgres.ReadReplay(ctx, s.Conn)
 	if err != nil {
 		return err
 	}

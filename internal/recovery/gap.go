@@ -9,18 +9,17 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/recovery/unsent"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
-	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
+	"github.com/walrelay/walrelay/internal/tables/verify"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -55,9 +54,9 @@ func (s *session) inspectGap(ctx context.Context, mustJudge func(table string) b
 		return err
 	}
 	g, d := s.gap, s.decision
-	g.keepsRows = policy.KeepsRows(s.o.Router.Skip)
+	g.keepsRows = tablestate.KeepsRows(s.o.Router.Skip)
 	for _, table := range slices.Sorted(maps.Keys(s.Live.Members)) {
-		if m := s.Live.Members[table]; memberstate.IsCaptured(m) && !m.Outbox {
+		if m := s.Live.Members[table]; checkpoint.IsCaptured(m) && !m.Outbox {
 			g.tables = append(g.tables, table)
 		}
 	}
@@ -167,7 +166,7 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 		return err
 	}
 	if noFinder == nil {
-		defer pertable.ReadTogether(o.Finder.Conn, g.searches.OIDs())()
+		defer postgres.ReadTogether(o.Finder.Conn, g.searches.OIDs())()
 	}
 	for _, found := range g.outboxes {
 		if err := s.inspectOutbox(ctx, found); err != nil {
@@ -315,7 +314,7 @@ func (g *gap) steps() (lines []string) {
 			line += fmt.Sprintf(" For %d of the rows that is likely, but not proved: only their transaction ids show that "+
 				"they are new. If old rows were updated in the gap, consumers get their expired events again.", n)
 		}
-		if o.search.Table.After == outbox.AfterDelete {
+		if o.search.Table.After == connector.AfterDelete {
 			line += " A row that the application itself has deleted in the gap is not sent, and may leave no trace."
 		}
 		if setval := o.search.Setval; setval != "" {

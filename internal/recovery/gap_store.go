@@ -10,9 +10,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/tablestate"
-	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -51,7 +50,7 @@ func (s *session) storeGap(ctx context.Context, cp *checkpoint.Checkpoint, m mov
 
 // withComparison returns a member whose table is to be compared with its topic. An earlier "equal" ends.
 func withComparison(table string, m checkpoint.Member, why stale.Subject) checkpoint.Member {
-	m.Audit = auditstate.AuditDecisions(m.Audit)
+	m.Audit = tablestate.AuditDecisions(m.Audit)
 	text := fmt.Sprintf("%s is to be compared with its topic, and the rows that differ are then sent: %s", table, why)
 	return withMark(m, stale.Mark{Kind: stale.Doubt, Subject: why}.WithText(text))
 }
@@ -107,7 +106,7 @@ func (s *session) outboxMember(table string, oid uint32) checkpoint.Member {
 	was := s.Live.Members[table]
 	return checkpoint.Member{
 		OID: oid, Outbox: true, Began: checkpoint.CatalogPoll{At: was.Began.At}, Marks: was.Marks,
-		Audit: auditstate.AuditDecisions(was.Audit),
+		Audit: tablestate.AuditDecisions(was.Audit),
 	}
 }
 

@@ -11,15 +11,14 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/recovery/resend"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
@@ -312,12 +311,12 @@ func (s *session) tablesToPass() map[uint32]resend.Table {
 	}
 	tables := map[uint32]resend.Table{}
 	for _, m := range s.Live.Members {
-		if memberstate.IsCaptured(m) && !m.Outbox && m.Topic.Name != "" {
+		if checkpoint.IsCaptured(m) && !m.Outbox && m.Topic.Name != "" {
 			tables[m.OID] = resend.Table{Topic: m.Topic.Name}
 		}
 	}
 	for _, t := range s.topics.tables {
-		isRepaired := s.hasKey(t) && s.o.Snapshot.ReadsTable(t.Schema, t.Name) && !policy.KeepsRows(s.o.Router.Skip)
+		isRepaired := s.hasKey(t) && s.o.Snapshot.ReadsTable(t.Schema, t.Name) && !tablestate.KeepsRows(s.o.Router.Skip)
 		tables[t.OID] = resend.Table{Topic: s.o.Router.TableTopic(t.Schema, t.Name), IsRepaired: isRepaired}
 	}
 	return tables

@@ -9,12 +9,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lineage"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -192,7 +191,7 @@ func (s *session) pendingMarks() *checkpoint.After {
 	tables := map[uint32]checkpoint.AfterTable{}
 	maps.Copy(tables, after.Tables)
 	for _, t := range s.topics.outboxes {
-		if _, known := tables[t.OID]; !known && s.o.After.Of(t.String()) != outbox.AfterKeep {
+		if _, known := tables[t.OID]; !known && s.o.After.Of(t.String()) != connector.AfterKeep {
 			tables[t.OID] = checkpoint.AfterTable{From: s.delivered().Next()}
 		}
 	}
@@ -252,7 +251,7 @@ func (s *session) doubtTables(ctx context.Context, cp *checkpoint.Checkpoint) er
 func (s *session) unreadTables(ctx context.Context) (tables []string, hasUnknown bool, _ error) {
 	ids := map[string]string{}
 	members := maps.Clone(s.Live.Members)
-	maps.DeleteFunc(members, func(_ string, m checkpoint.Member) bool { return !memberstate.IsCaptured(m) || m.Outbox })
+	maps.DeleteFunc(members, func(_ string, m checkpoint.Member) bool { return !checkpoint.IsCaptured(m) || m.Outbox })
 	for _, m := range members {
 		if s.Live.Partitions[m.Topic.Name] > 0 {
 			ids[m.Topic.Name] = m.Topic.ID

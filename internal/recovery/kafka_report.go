@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/wording"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -132,7 +132,7 @@ func (s *session) deleteSteps() (lines []string) {
 	if slices.Contains(s.o.Router.Skip, replication.OpDelete) {
 		return []string{"It sends no deletes, because source.skip has delete."}
 	}
-	if len(t.bare) < len(t.tables) && policy.KeepsRows(s.o.Router.Skip) {
+	if len(t.bare) < len(t.tables) && tablestate.KeepsRows(s.o.Router.Skip) {
 		lines = append(lines, "It sends no deletes for the rows that are gone already, because source.skip has truncate.")
 	} else if len(t.bare) < len(t.tables) {
 		lines = append(lines, "It deletes the keys that a topic has and its table lacks.")

@@ -6,10 +6,9 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/recovery/resend"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // findSources sets s.topics.sources to the outboxes whose rows may belong to a lost topic.
@@ -46,7 +45,7 @@ func (s *session) sourceOf(table snapshot.Published, state gapstate.State) resen
 	case slices.Contains(state.BeganEmpty, table.OID):
 	case !s.o.Snapshot.ReadsOutbox(name):
 		source.Began, since = began, append(since, began)
-	case glob.Value(s.o.Snapshot.Outbox, name) != plan.BacklogAll:
+	case glob.Value(s.o.Snapshot.Outbox, name) != snapshot.BacklogAll:
 		source.MarkedSince = began
 	}
 	if entry := s.entryOf(table); entry != nil {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
 // A restored server gives out the OIDs of the lost history again. A new table with such an OID would be taken for the
@@ -57,7 +56,7 @@ func ForgetLostOIDs(cp checkpoint.Checkpoint, lsn checkpoint.LSN, tables map[str
 
 // mayBeNewer reports whether a member may have got its OID after lsn.
 func mayBeNewer(m checkpoint.Member, lsn checkpoint.LSN) bool {
-	if memberstate.HasLeft(m) {
+	if checkpoint.HasLeft(m) {
 		return m.Left.LSN >= lsn
 	}
 	return m.Entries == nil || m.Since > lsn

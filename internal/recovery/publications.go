@@ -8,7 +8,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -56,7 +55,7 @@ func (s *session) publishGenerated(ctx context.Context) error {
 func (s *session) unpublished(ctx context.Context) (names []string, err error) {
 	published, err := s.Published(ctx)
 	for _, name := range slices.Sorted(maps.Keys(s.Live.Members)) {
-		if memberstate.IsCaptured(s.Live.Members[name]) && !published[name] {
+		if checkpoint.IsCaptured(s.Live.Members[name]) && !published[name] {
 			names = append(names, name)
 		}
 	}

@@ -10,15 +10,14 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/base/testhook"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -248,7 +247,7 @@ func (p *Plan) Apply(ctx context.Context) error {
 		m = movement{to: s.facts.Slot.ConfirmedFlush, foreign: d.Foreign, newSlot: true}
 		p.Losses = append([]string{}, s.gap.losses()...)
 	} else if d.LostCommits {
-		m.undone = memberstate.UndoneReads(s.Live.Members, m.to)
+		m.undone = checkpoint.UndoneReads(s.Live.Members, m.to)
 	}
 	state := &s.facts.State
 	if d.SkipsWAL() {
@@ -286,7 +285,7 @@ func (p *Plan) provideSlot(ctx context.Context) error {
 	if err := s.dropSlot(ctx, replication.AnchorName(s.o.Slot)); err != nil {
 		return err
 	}
-	killpoint.KillAt(killpoint.SlotsDropped)
+	testhook.KillAt(testhook.SlotsDropped)
 	if err := p.publish(ctx); err != nil {
 		return err
 	}
@@ -297,7 +296,7 @@ func (p *Plan) provideSlot(ctx context.Context) error {
 		},
 	})
 	s.tooNew = nil
-	killpoint.KillAt(killpoint.SlotCreated)
+	testhook.KillAt(testhook.SlotCreated)
 	return err
 }
 

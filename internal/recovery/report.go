@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/recovery/unsent"
-	"github.com/walrelay/walrelay/internal/tablestate"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // shownTables is how many names a message lists.

@@ -8,11 +8,10 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -195,7 +194,7 @@ func (s *session) move(
 	if to <= at.LSN {
 		m.resend = true
 		if to < at.LSN {
-			r.Direction, m.undone = "backwards", memberstate.UndoneReads(s.Live.Members, to)
+			r.Direction, m.undone = "backwards", checkpoint.UndoneReads(s.Live.Members, to)
 		}
 	} else {
 		r.Direction, m.resend = "forwards", s.unmarked() && !m.replace && r.Changes >= 0
@@ -248,7 +247,7 @@ func (s *session) assessHistory(ctx context.Context, m *movement) (text string, 
 	}
 	var read []snapshot.Published
 	for _, t := range s.topics.outboxes {
-		if s.facts.Anchor.Name != "" && s.o.After.Of(t.String()) == outbox.AfterKeep {
+		if s.facts.Anchor.Name != "" && s.o.After.Of(t.String()) == connector.AfterKeep {
 			m.unread = append(m.unread, t)
 		} else if s.o.Snapshot.ReadsOutbox(t.String()) {
 			read = append(read, t)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -23,7 +22,7 @@ func (s *session) countSkipped(
 ) (checkpoint.LSN, error) {
 	at := s.Live.Position
 	var changes int64
-	var cursor cut.CutCursor
+	var cursor replication.CutCursor
 	for {
 		ev, err := stream.Next(ctx)
 		switch {
@@ -36,7 +35,7 @@ func (s *session) countSkipped(
 			ev.Kind == replication.KindProgress && ev.LSN >= to:
 			return last, nil
 		case ev.Kind == replication.KindBegin:
-			changes, cursor = 0, cut.NewCutCursor(ev.Txn, at)
+			changes, cursor = 0, replication.NewCutCursor(ev.Txn, at)
 		case ev.Kind == replication.KindChange && ev.Change.Txn == nil:
 			if ev.Change.LSN > to {
 				return last, nil

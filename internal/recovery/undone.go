@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/recovery/unsent"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 )
 
 // storedIDs is how many events of lost commits a warning names. The checkpoint stores it, and the plan has them all.

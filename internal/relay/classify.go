@@ -1,11 +1,11 @@
 package relay
 
 import (
-	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/connector/catchup"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -22,12 +22,12 @@ func signals() []connector.Signal {
 		{Err: capture.ErrRenewWalsender, Verdict: connector.Restart, Reason: "walsender"},
 		{Err: replication.ErrStreamed, Verdict: connector.Restart, Reason: "large-transaction", Expected: true},
 		{Err: errStreamAgain, Verdict: connector.Restart},
-		{Err: catchup.ErrPassEnded, Verdict: connector.Restart},
+		{Err: pastwal.ErrPassEnded, Verdict: connector.Restart},
 		{Err: capture.ErrBacklogFirst, Verdict: connector.Restart},
 		{Err: errLookedAhead, Verdict: connector.Restart},
 		{Err: capture.ErrNewOutbox, Verdict: connector.Restart, Reason: "outbox", Expected: true},
 		{Err: survey.ErrHeld, Verdict: connector.Retry, Reason: "table"},
-		{Err: waiting.ErrWaiting, Verdict: connector.Retry},
+		{Err: undelivered.ErrWaiting, Verdict: connector.Retry},
 		{Err: errTopicDenied, Verdict: connector.Retry, Reason: "kafka"},
 		{Err: errPromoted, Verdict: connector.Retry, Reason: "source"},
 		{Err: errReadOnly, Verdict: connector.Retry, Reason: "source"},

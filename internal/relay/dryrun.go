@@ -9,10 +9,10 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/routing/mapping"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/bindings"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // DryRun runs the checks of a start, and continues after a refusal. It neither streams from the slot nor fences.
@@ -20,7 +20,7 @@ type DryRun struct {
 	Options Options
 	store   *kafka.Store          // from Facts, for Tables
 	started checkpoint.Checkpoint // from the last call of Tables outside a transaction
-	mapped  *mapping.Mappings     // likewise
+	mapped  *bindings.Mappings    // likewise
 }
 
 func (d *DryRun) session(ctx context.Context, conn *replication.Conn) *session {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -43,7 +43,7 @@ func (h *heartbeatQuery) run(ctx context.Context) {
 		} else if _, ended := outage.End(); ended {
 			h.log.Info().Msg("source.heartbeat-query works again")
 		}
-		if _, ok := pgsession.Idle(ctx, h.conn, h.close, tick.C); !ok {
+		if _, ok := postgres.Idle(ctx, h.conn, h.close, tick.C); !ok {
 			return
 		}
 	}

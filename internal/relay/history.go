@@ -5,9 +5,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -69,7 +68,7 @@ func newHistory(cp checkpoint.Checkpoint, slot checkpoint.LSN, r resends, server
 		unread := read.State == checkpoint.TableWaiting && read.Request == nil && !m.Outbox
 		ignored, seen := h.ignored[m.OID]
 		underOtherNames := ignored || !seen
-		underThisName := memberstate.HasLeft(m) || unread
+		underThisName := checkpoint.HasLeft(m) || unread
 		h.ignored[m.OID] = underOtherNames && underThisName
 	}
 	return h

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/base/pollhold"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 )
 
 // Intervals sets how often a running connector polls. A zero field means the default.
@@ -15,7 +15,7 @@ type Intervals struct {
 	Idle    time.Duration // between two checkpoints that carry no records, on average; 2 s
 	Anchor  time.Duration // position of the anchor slot; 2 s
 
-	CatalogHold pollhold.PollHold // only tests set it
+	CatalogHold testhook.PollHold // only tests set it
 }
 
 // SpeedupEnv is the environment variable whose value main passes to Speedup. Tests set it: most

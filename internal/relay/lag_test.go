@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector"
 )
 
 func TestCatchUpTime(t *testing.T) {
@@ -52,26 +52,26 @@ func TestLagWhileNothingStreams(t *testing.T) {
 	never := math.Inf(1)
 	ago(10 * time.Second)
 	want(10, 60, never) // since the start of the process
-	r.status.setPhase(phase.PhaseStreaming)
+	r.status.setPhase(connector.PhaseStreaming)
 	want(10, 60, never) // not measured yet
 	r.status.setLag(Lag{Bytes: 100, Seconds: 3, CatchUp: 7}, 0)
 	ago(time.Hour)
 	want(3, 3, 7)
-	r.status.setPhase(phase.PhaseRetrying)
+	r.status.setPhase(connector.PhaseRetrying)
 	want(3603, 3700, never)
-	r.status.setPhase(phase.PhaseConnecting)
+	r.status.setPhase(connector.PhaseConnecting)
 	want(3603, 3700, never)
-	r.status.setPhase(phase.PhaseStandby)
+	r.status.setPhase(connector.PhaseStandby)
 	ago(time.Hour)
 	if want(0, 0, 0); r.Status().LagBytes != 0 {
 		t.Errorf("a standby lags by %d bytes", r.Status().LagBytes)
 	}
-	r.status.setPhase(phase.PhaseFencing) // until then another instance delivered
+	r.status.setPhase(connector.PhaseFencing) // until then another instance delivered
 	want(0, 60, never)
-	r.status.setPhase(phase.PhaseStreaming)
+	r.status.setPhase(connector.PhaseStreaming)
 	r.status.setLag(Lag{}, 0)
 	want(0, 0, 0)
-	r.status.setPhase(phase.PhaseStopping)
+	r.status.setPhase(connector.PhaseStopping)
 	want(0, 0, 0)
 }
 

@@ -12,14 +12,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/connector/syncrep"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -53,7 +52,7 @@ type topicCreator interface {
 
 // observer receives the loop's progress, for the status and the metrics.
 type observer interface {
-	setPhase(phase.Phase)
+	setPhase(connector.Phase)
 	setBuffered(bytes int64)
 	setDelivering(since time.Time) // zero if no batch is in flight
 	addDelivered(*router.Batch)
@@ -220,7 +219,7 @@ func (l *loop) run(ctx context.Context) error {
 	cancel(errLoopEnded)
 	close(l.deliveries)
 	deliverer.Wait()
-	mayExit := l.stop.cause != nil && !errors.Is(l.stop.cause, catchup.ErrPassEnded)
+	mayExit := l.stop.cause != nil && !errors.Is(l.stop.cause, pastwal.ErrPassEnded)
 	if err == nil || l.stop.cause != nil {
 		l.confirmLast(ctx)
 	}
@@ -279,12 +278,12 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 	drained, pausedUntil, err = l.readEvents(ctx)
 	_, undeliverable := errors.AsType[*router.StopError](err)
 	switch {
-	case errors.Is(err, catchup.ErrPassEnded), errors.Is(err, capture.ErrBacklogFirst), errors.Is(err, errLookedAhead):
+	case errors.Is(err, pastwal.ErrPassEnded), errors.Is(err, capture.ErrBacklogFirst), errors.Is(err, errLookedAhead):
 		// Nobody waits for an exit, and under a quota the last batches may need longer than stop-timeout.
 		l.stop.cause = err
 		l.stopReading()
 	case undeliverable, errors.Is(err, survey.ErrHeld), replication.PublicationTooNew(err),
-		errors.Is(err, replication.ErrStreamed), errors.Is(err, waiting.ErrWaiting):
+		errors.Is(err, replication.ErrStreamed), errors.Is(err, undelivered.ErrWaiting):
 		// The transactions before the failed change are still delivered.
 		l.stop.cause = err
 		l.beginStop()
@@ -319,7 +318,7 @@ func (l *loop) emitRows(ctx context.Context) error {
 	if added {
 		l.advance(false)
 	}
-	if !errors.Is(err, waiting.ErrWaiting) || !l.tables.Rows.PutBack() {
+	if !errors.Is(err, undelivered.ErrWaiting) || !l.tables.Rows.PutBack() {
 		return err
 	}
 	if l.current.Tail() {
@@ -426,7 +425,7 @@ func (l *loop) stopReading() {
 func (l *loop) beginStop() {
 	l.stopReading()
 	l.stop.signal, l.stop.deadline = nil, time.After(l.stopTimeout)
-	l.observer.setPhase(phase.PhaseStopping)
+	l.observer.setPhase(connector.PhaseStopping)
 }
 
 // finished reports whether the loop has nothing left to do.
@@ -449,7 +448,7 @@ func (l *loop) reachedTarget() bool {
 
 // backlogWasAll reports whether a backlog has ended the stream, and left nothing to do for another session.
 func (l *loop) backlogWasAll() bool {
-	if l.target == 0 || !errors.Is(l.stop.cause, catchup.ErrPassEnded) {
+	if l.target == 0 || !errors.Is(l.stop.cause, pastwal.ErrPassEnded) {
 		return false
 	}
 	return l.reachedTarget() && !l.marks.HasWork()

@@ -16,17 +16,17 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/connector/syncrep"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lookup"
 	events "github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // bench runs the real loop, router, Coordinator and outbox Tracker between a fake stream and a fake Kafka.
@@ -91,11 +91,11 @@ func (b *bench) newLoop() *loop {
 		Tables: all, TableTopic: func(_, table string) string { return table },
 		Messages: func(string) bool { return true }, MessageTopic: "t",
 		Outbox:        []events.Options{{Schema: "public", Table: "events", Topic: "t"}},
-		OnFailedEvent: func(e extras.FailedEvent) error { return waiting.SkipOrWait(e) },
+		OnFailedEvent: func(e extras.FailedEvent) error { return undelivered.SkipOrWait(e) },
 	}, b)
 	b.check(err)
-	selection := &plan.Selection{
-		PlanOptions: plan.PlanOptions{Never: !b.snapshots, Readers: 1}, Match: all, HidesKey: capture.HidesKey(lookup.Columns{}, false, nil, nil),
+	selection := &snapshot.Selection{
+		PlanOptions: snapshot.PlanOptions{Never: !b.snapshots, Readers: 1}, Match: all, HidesKey: capture.HidesKey(lookup.Columns{}, false, nil, nil),
 	}
 	tables, err := capture.NewCoordinator(b.t.Context(), b.cp, b.config.slotLSN, capture.Options{
 		Planner: &capture.Planner{Selection: selection}, Hidden: &capture.HiddenColumns{},
@@ -120,7 +120,7 @@ func (b *bench) newLoop() *loop {
 func (b *bench) newMarks() *outbox.Tracker {
 	o := outbox.TrackerOptions{StopTimeout: b.config.stopTimeout, Logger: zerolog.Nop()}
 	if b.marks {
-		o.Policies = outbox.AfterPolicies{"public.outbox": outbox.AfterMark}
+		o.Policies = connector.AfterPolicies{"public.outbox": connector.AfterMark}
 		o.Targets = []*outbox.Target{{Table: outbox.Table{OID: outboxOID, EventID: "id"}, Key: []string{"id"}, NoUniqueKey: true}}
 		o.OnProblem, o.OnBlocked = func(string) {}, func(bool) {}
 		o.Primary = func(ctx context.Context, _ ...replication.ConnOption) (*replication.Conn, error) {
@@ -166,7 +166,7 @@ func (b *bench) TryNext() (*replication.Event, error) {
 		return nil, io.ErrUnexpectedEOF
 	}
 	if ev == backlogRead {
-		return nil, catchup.ErrPassEnded
+		return nil, pastwal.ErrPassEnded
 	}
 	return ev, nil
 }

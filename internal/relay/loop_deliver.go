@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/router"
 )
@@ -247,7 +247,7 @@ func (l *loop) handleCommitted() error {
 	l.marks.Delivered(l.committed)
 	l.deliveredAt = time.Now()
 	l.confirm()
-	killpoint.KillAt(killpoint.Confirmed)
+	testhook.KillAt(testhook.Confirmed)
 	l.observer.addDelivered(b)
 	l.checkRetriedEvent()
 	b.Reset()

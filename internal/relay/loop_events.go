@@ -8,9 +8,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -30,7 +29,7 @@ const (
 type openTxn struct {
 	open    bool
 	skipAll bool // it was delivered before the restart
-	cursor  cut.CutCursor
+	cursor  replication.CutCursor
 	// postponed is a BEGIN that waits for snapshot rows or a standby, the first event after a staleResend, or nil.
 	postponed *replication.Event
 }
@@ -135,7 +134,7 @@ func (l *loop) handleBegin(txn *replication.Transaction) error {
 	}
 	l.txn.open = true
 	l.txn.skipAll = l.pos.HasTransaction(txn.CommitLSN)
-	l.txn.cursor = cut.NewCutCursor(txn, l.pos)
+	l.txn.cursor = replication.NewCutCursor(txn, l.pos)
 	if l.txn.cursor.ByCount() {
 		l.log.Warn().Stringer("position", l.pos).Msg("the checkpoint has only the number of delivered changes of a " +
 			"large transaction; continuing after that many, and checking its tables")

@@ -18,8 +18,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -306,7 +306,7 @@ func (s *script) endDelivery(err error) {
 }
 
 func formatExit(err error) string {
-	if event, ok := errors.AsType[*waiting.WaitError](err); ok {
+	if event, ok := errors.AsType[*undelivered.WaitError](err); ok {
 		return "an event waits: " + event.Reason
 	}
 	if stop, ok := errors.AsType[*router.StopError](err); ok {

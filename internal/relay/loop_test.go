@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -20,7 +19,7 @@ func TestDroppedDeadLettersAreNotCut(t *testing.T) {
 	// The next transaction: as many dead letters as a checkpoint takes.
 	rel := &replication.Relation{OID: 1, Schema: "public", Name: "outbox", Columns: []replication.Column{{Name: "id"}}}
 	txn := &replication.Transaction{CommitLSN: 300, CommitTime: time.Unix(1000, 0)}
-	l.txn.cursor = cut.NewCutCursor(txn, l.pos)
+	l.txn.cursor = replication.NewCutCursor(txn, l.pos)
 	for range 1000 {
 		c := &replication.Change{Op: replication.OpCreate, Relation: rel, Txn: txn}
 		l.txn.cursor.Locate(c)

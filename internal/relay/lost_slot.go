@@ -11,12 +11,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/recovery"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -80,7 +79,7 @@ func (r *Relay) recoverSlot(ctx context.Context, o recovery.Options, here checkp
 	if m.dsn != r.o.DSN { // a reload has changed it
 		m.Seen = checkpoint.Source{}
 	}
-	r.status.setPhase(phase.PhaseCreatingSlot)
+	r.status.setPhase(connector.PhaseCreatingSlot)
 	plan, err := recovery.Prepare(ctx, recovery.RecoverOptions{Options: o, Starter: Starter{r.o}, Unattended: &m.Unattended})
 	if err != nil {
 		return err

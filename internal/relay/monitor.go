@@ -12,16 +12,15 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/connector/ownership"
-	"github.com/walrelay/walrelay/internal/detect/quiet"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
-	"github.com/walrelay/walrelay/internal/pgsession/relist"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
+	"github.com/walrelay/walrelay/internal/outbox/ownership"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // monitorTimeout limits one round of the monitor.
@@ -39,7 +38,7 @@ type monitor struct {
 	horizons  horizonFinder
 	reread    rereadWatch
 	tables    tableSync
-	gate      quiet.QuietGate
+	gate      QuietGate
 	poller    *capture.CatalogWatcher
 	sender    *ownership.Sender
 	isrShort  func() int64
@@ -163,7 +162,7 @@ func (m *monitor) round(sessionCtx context.Context, catalog bool) error {
 		u.MarkEarly()
 	}
 	if catalog {
-		if u.Updated, err = evidence.UpdatedTables(ctx, primaryConn, m.tables.unmarkedOutboxes()); err != nil {
+		if u.Updated, err = absent.UpdatedTables(ctx, primaryConn, m.tables.unmarkedOutboxes()); err != nil {
 			return err
 		}
 	}
@@ -299,7 +298,7 @@ type monitorConns struct {
 func (c *monitorConns) toSource(ctx context.Context) (_ *replication.Conn, err error) {
 	if c.sourceConn == nil {
 		if c.sourceConn, err = c.open(ctx); err == nil {
-			relist.EnableRelist(c.sourceConn)
+			postgres.EnableRelist(c.sourceConn)
 		}
 	}
 	return c.sourceConn, err
@@ -333,13 +332,13 @@ func (c *monitorConns) close(ctx context.Context, log zerolog.Logger) {
 
 // requestLoader also tracks the connection, because an idle connector has no other regular contact with Kafka.
 func requestLoader(store *kafka.Store, status *statusBoard) capture.RequestLoader {
-	return func(ctx context.Context, from int64) (plan.RequestBatch, error) {
+	return func(ctx context.Context, from int64) (snapshot.RequestBatch, error) {
 		list, next, err := store.Requests(ctx, from)
 		status.connected.Kafka.Store(err == nil || errors.Is(err, context.Canceled))
 		if err == nil {
 			status.kafkaAnswered.Store(time.Now().UnixNano())
 		}
-		return plan.RequestBatch{Requests: list, From: from, Next: next}, onKafka(err)
+		return snapshot.RequestBatch{Requests: list, From: from, Next: next}, onKafka(err)
 	}
 }
 

@@ -5,11 +5,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/observe/series"
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/survey/identity"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -81,17 +79,17 @@ type tableSync struct {
 	input      survey.Input
 	state      *capture.State
 	outboxes   map[uint32]string // entries by OID
-	after      outbox.AfterPolicies
+	after      connector.AfterPolicies
 	subscribed subscription
 	managed    bool
 	startPlan  replication.Plan
 	blocked    map[string]error // the session's
 
-	identities       *identity.IdentitySetter
+	identities       *survey.IdentitySetter
 	identityWarnings []string // from the last survey
 	last             *survey.Result
 
-	series   *series.TableSeries
+	series   *TableSeries
 	existing map[string]bool // the names of all tables in last
 }
 
@@ -136,7 +134,7 @@ func (t *tableSync) plan(ctx context.Context, v *survey.Result) (replication.Pla
 // unmarkedOutboxes lists the outboxes whose rows the connector does not update.
 func (t *tableSync) unmarkedOutboxes() (oids []uint32) {
 	for oid, entry := range t.outboxes {
-		if t.after.Of(entry) != outbox.AfterMark {
+		if t.after.Of(entry) != connector.AfterMark {
 			oids = append(oids, oid)
 		}
 	}

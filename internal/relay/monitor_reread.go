@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/units"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -34,7 +34,7 @@ func (m *monitor) watchReread(ctx context.Context, conn *replication.Conn, wal r
 		return err
 	}
 	text := fmt.Sprintf("PostgreSQL to read its WAL again: %s of %s are done",
-		units.Bytes(int64(at-w.from)), units.Bytes(int64(until-w.from)))
+		wording.Bytes(int64(at-w.from)), wording.Bytes(int64(until-w.from)))
 	if oldest != nil {
 		text += "; the oldest open transaction is " + oldest.String()
 	}

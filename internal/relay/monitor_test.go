@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/tables/capture"
 )
 
 func TestARoundComesEarlyOnlyIfSomethingWaitsForIt(t *testing.T) {

@@ -9,23 +9,21 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
-	"github.com/walrelay/walrelay/internal/tablestate"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // Offline returns the status of a connector that is not running: where it would resume, and how much WAL its slots
 // retain. It only reads from Kafka and the database. Errors and anomalies are listed in Problems.
 func Offline(ctx context.Context, o connector.Spec) Status {
-	s := Status{Name: o.Router.Name, Phase: phase.PhaseStopped, Slot: o.Slot}
+	s := Status{Name: o.Router.Name, Phase: connector.PhaseStopped, Slot: o.Slot}
 	var list []problem.Problem
 	cp, found, err := peekCheckpoint(ctx, o)
 	switch {
@@ -57,7 +55,7 @@ func storedWarnings(cp checkpoint.Checkpoint, o connector.Spec) (list []problem.
 		schema, name, _ := strings.Cut(table, ".")
 		isSelected := o.Publications.Match(schema, name) || glob.Any(o.Publications.Outbox, table)
 		for _, mark := range stale.Warnings(cp.Members[table].Marks) {
-			if isSelected || memberstate.IsCaptured(cp.Members[table]) {
+			if isSelected || checkpoint.IsCaptured(cp.Members[table]) {
 				list = append(list, tablestate.ProblemOf(table, cp.Members[table], mark))
 			}
 		}

@@ -8,13 +8,12 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/observe/series"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
-	"github.com/walrelay/walrelay/internal/repair"
-	"github.com/walrelay/walrelay/internal/repair/audit"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/audit"
+	"github.com/walrelay/walrelay/internal/tables/repair"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -70,7 +69,7 @@ type Options struct {
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer
-	Series     *series.TableSeries // learns which tables are gone; may be nil
+	Series     *TableSeries // learns which tables are gone; may be nil
 }
 
 // Survey returns the options for a survey of the configured tables.

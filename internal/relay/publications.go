@@ -12,8 +12,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 

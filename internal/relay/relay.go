@@ -11,15 +11,15 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/connector/catchup"
-	"github.com/walrelay/walrelay/internal/connector/ownership"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/outbox/ownership"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -36,7 +36,7 @@ type services struct {
 	tables       *capture.State
 	anchor       *anchor.Keeper
 	pending      *outbox.Pending
-	catchUp      *catchup.CatchUp
+	catchUp      *pastwal.CatchUp
 	status       *statusBoard
 	kafkaMetrics *kafka.Metrics
 	sizer        *batchSizer
@@ -57,8 +57,8 @@ type startMemory struct {
 	lingering         *replication.Conn        // see linger
 	streamingPause    streamingPause
 	slot              slotMemory
-	skips             waiting.Skips
-	acls              waiting.ACLFinder
+	skips             undelivered.Skips
+	acls              undelivered.ACLFinder
 	mappings          outboxMappings
 	rivals            ownership.Running
 	// restartMove holds the slot after a backlog, while the next session inspects the tables.
@@ -85,7 +85,7 @@ func New(o Options) *Relay {
 		status:       status,
 		kafkaMetrics: kafka.NewMetrics(o.Registerer),
 		memory:       &startMemory{},
-		catchUp:      catchup.NewCatchUp(o.CatchUpReaders, o.Logger),
+		catchUp:      pastwal.NewCatchUp(o.CatchUpReaders, o.Logger),
 		writeDenied:  &atomic.Bool{},
 		sizer: &batchSizer{
 			configured: o.Limits, timeout: o.Producer.TransactionTimeout, throttled: status.kafka.Throttled,
@@ -125,7 +125,7 @@ func (r *Relay) Run(ctx context.Context) error {
 			s := &session{services: r.services, o: r.o, log: r.o.Logger}
 			err := s.run(ctx)
 			r.pending.SessionEnded(err)
-			if errors.Is(err, catchup.ErrPassEnded) && ctx.Err() == nil {
+			if errors.Is(err, pastwal.ErrPassEnded) && ctx.Err() == nil {
 				r.status.backlogRead(time.Now())
 			}
 			r.memory.restartMove.Wait() // the session may have failed before it has waited

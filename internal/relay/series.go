@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
 
 // countedTopic names a table's topic for the router, which also counts the changes of tables that no poll ever sees.

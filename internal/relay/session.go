@@ -9,15 +9,15 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/connector/ownership"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/ownership"
 	"github.com/walrelay/walrelay/internal/recovery"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/bindings"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // session is one pass through the start sequence, followed by the stream. Any lost connection or unknown outcome ends
@@ -72,13 +72,13 @@ type resources struct {
 	router    *router.Router
 	keyLookup *lookup.Keys
 
-	placements *placement.Placements // of router
+	placements *bindings.Placements // of router
 }
 
 // run performs the start sequence and then streams.
 func (s *session) run(ctx context.Context) (err error) {
 	defer s.close(ctx)
-	s.status.setPhase(phase.PhaseConnecting)
+	s.status.setPhase(connector.PhaseConnecting)
 	if s.o.Rewind != nil && !s.memory.rewound {
 		if err := s.o.Rewind(ctx); err != nil {
 			return err
@@ -169,7 +169,7 @@ func (s *session) closeStream(ctx context.Context) {
 
 // fence shuts out older instances. Only the holder of the slot may call it.
 func (s *session) fence(ctx context.Context) (err error) {
-	s.status.setPhase(phase.PhaseFencing)
+	s.status.setPhase(connector.PhaseFencing)
 	o := s.o.Producer
 	o.OnUnchecked = s.reportUnchecked
 	s.producer, err = kafka.NewProducer(o, s.catalog, s.kafkaMetrics)
@@ -188,7 +188,7 @@ func (s *session) fence(ctx context.Context) (err error) {
 
 // resume returns the checkpoint to stream from. If there is none, it writes the first one.
 func (s *session) resume(ctx context.Context) (cp checkpoint.Checkpoint, err error) {
-	s.status.setPhase(phase.PhaseLoading)
+	s.status.setPhase(connector.PhaseLoading)
 	found, err := s.loadCheckpoint(ctx)
 	if err != nil {
 		return cp, err

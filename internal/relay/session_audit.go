@@ -1,6 +1,6 @@
 package relay
 
-import "github.com/walrelay/walrelay/internal/repair/audit"
+import "github.com/walrelay/walrelay/internal/tables/audit"
 
 // auditLag is the lag in seconds above which the audit pauses. An idle stream lags by up to Intervals.Idle.
 const auditLag = 5

@@ -5,19 +5,19 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/survey/identity"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // identityBudget is how long a catalog poll spends on ALTER TABLE.
 const identityBudget = 2 * time.Second
 
-func (o Options) identitySetter() *identity.IdentitySetter {
+func (o Options) identitySetter() *survey.IdentitySetter {
 	var existing string
 	if o.Existing {
 		existing = o.Publications.Publication
 	}
-	return &identity.IdentitySetter{
+	return &survey.IdentitySetter{
 		Identities: o.Identities, Primary: o.ConnectPrimary, Logger: o.Logger, Existing: existing,
 		Captured: func(schema, table string) bool {
 			return o.Publications.Match(schema, table) || glob.Any(o.Publications.Outbox, schema+"."+table)
@@ -39,7 +39,7 @@ func (s *session) setIdentities(ctx context.Context) error {
 }
 
 // previewIdentities returns what a start would do about source.replica-identity, and the tables that it would alter.
-func (s *session) previewIdentities(ctx context.Context) ([]identity.IdentityChange, map[uint32]bool, error) {
+func (s *session) previewIdentities(ctx context.Context) ([]survey.IdentityChange, map[uint32]bool, error) {
 	changes, err := s.o.identitySetter().Due(ctx, s.conn)
 	altered := map[uint32]bool{}
 	for _, c := range changes {

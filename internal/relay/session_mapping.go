@@ -10,27 +10,27 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/routing/mapping"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/bindings"
 )
 
 // outboxMappings holds the mappings of the latest session.
 type outboxMappings struct {
-	book atomic.Pointer[mapping.Mappings] // the count of pending rows reads it too
+	book atomic.Pointer[bindings.Mappings] // the count of pending rows reads it too
 	from *checkpoint.Bindings
 	conn *replication.Conn // identifies the session
 }
 
-func (m *outboxMappings) latest() *mapping.Mappings { return m.book.Load().Copy() }
+func (m *outboxMappings) latest() *bindings.Mappings { return m.book.Load().Copy() }
 
 // mappings returns the outbox mappings of the checkpoint that the session has read last.
-func (s *session) mappings() *mapping.Mappings {
+func (s *session) mappings() *bindings.Mappings {
 	m, stored := &s.memory.mappings, s.facts.Checkpoint.Bindings
 	if m.book.Load() == nil || m.conn != s.conn || m.from != stored {
 		m.conn, m.from = s.conn, stored
-		m.book.Store(mapping.NewMappings(stored))
+		m.book.Store(bindings.NewMappings(stored))
 	}
 	return m.book.Load()
 }
@@ -42,7 +42,7 @@ func (s *session) mapOutboxes(ctx context.Context) error {
 		return nil
 	}
 	oids := slices.Collect(maps.Keys(s.outboxes))
-	defer pertable.ReadTogether(s.conn, oids)()
+	defer postgres.ReadTogether(s.conn, oids)()
 	described, err := replication.Describe(ctx, s.conn, oids)
 	if err != nil {
 		return err

@@ -5,10 +5,10 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/connector/catchup"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // chooseReading sets the faster ways in which the stream may read. Neither changes its events.
@@ -20,27 +20,27 @@ func (s *session) chooseReading(o *replication.StreamOptions) {
 		p.active, o.SpoolLimit = false, s.o.SpoolLimit
 	}
 	tables, status, outboxes := s.tables, s.status, s.o.Snapshot.Outbox
-	o.Backlog = s.catchUp.Backlog(catchup.Source{
+	o.Backlog = s.catchUp.Backlog(pastwal.Source{
 		Stream: s.stream, Slot: o.Slot, Publications: o.Publications, Tables: len(s.plan.All) + len(s.plan.Insert),
 		Config: s.o.WalsenderConfig, Server: s.conn, Streams: o.SpoolLimit > 0,
 		Wanted: func() bool {
-			return status.current().Phase == phase.PhaseStreaming && readsAllowPass(tables.Snapshot(), outboxes)
+			return status.current().Phase == connector.PhaseStreaming && readsAllowPass(tables.Snapshot(), outboxes)
 		},
 		ReadsWait: func() bool { // they are unknown during a start
-			return status.current().Phase != phase.PhaseStreaming || hasUnfinished(tables.Snapshot())
+			return status.current().Phase != connector.PhaseStreaming || hasUnfinished(tables.Snapshot())
 		},
 	})
 }
 
 // hasUnfinished reports whether a table is neither read nor paused.
-func hasUnfinished(reads *plan.Status) bool {
+func hasUnfinished(reads *snapshot.Status) bool {
 	return reads != nil && reads.Done+reads.Paused != reads.Total
 }
 
 // readsAllowPass reports whether a catch-up pass, which ends the session, undoes no work of the snapshot. A table that
 // has sent no row yet loses nothing: its rows wait for the backlog anyway. But an unread outbox table holds the slot
 // back, so the next session would receive the backlog again.
-func readsAllowPass(reads *plan.Status, outboxes map[string]string) bool {
+func readsAllowPass(reads *snapshot.Status, outboxes map[string]string) bool {
 	if !hasUnfinished(reads) {
 		return true
 	}

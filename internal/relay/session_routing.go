@@ -10,9 +10,9 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/routing"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
+	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/outbox"
 )
@@ -142,11 +142,11 @@ func (s *session) createRouter(ctx context.Context) error {
 	o.OnSequenceFault = s.reportSequenceFault
 	o.OnOversize, o.OthersWrite = s.topics().recheckLimit(ctx), s.othersWrite()
 	o.OnFailedEvent, o.HoldEvent = s.decideFailedEvent(ctx), s.o.HoldEvent(s.catalog, s.sender.Hold)
-	stream := &routing.RouterStream{Source: s.stream, Slot: s.o.Slot, Logger: s.log}
+	stream := &connector.RouterStream{Source: s.stream, Slot: s.o.Slot, Logger: s.log}
 	for _, a := range s.tables.SetAside.List() {
 		stream.SetAside = append(stream.SetAside, a.Table)
 	}
-	r, err := routing.NewRouter(ctx, in, stream)
+	r, err := connector.NewRouter(ctx, in, stream)
 	s.router, s.keyLookup, s.outboxes, s.placements = r.Router, r.Keys, r.Outboxes, r.Placements
 	maps.DeleteFunc(s.outboxes, s.surveyor.Unfinished().Has) // the router shares this map
 	if checkpoint.IsRefusal(err) {                           // DDL may have changed a hidden column since the survey

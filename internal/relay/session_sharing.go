@@ -3,7 +3,7 @@ package relay
 import (
 	"context"
 
-	"github.com/walrelay/walrelay/internal/connector/ownership"
+	"github.com/walrelay/walrelay/internal/outbox/ownership"
 )
 
 // othersWrite returns the function for router.Options.OthersWrite. It works during a stop, which may route a truncate.

@@ -10,7 +10,6 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -20,7 +19,7 @@ func (s *session) ensureSlot(ctx context.Context) error {
 	if s.facts.SlotFound {
 		return nil
 	}
-	s.status.setPhase(phase.PhaseCreatingSlot)
+	s.status.setPhase(connector.PhaseCreatingSlot)
 	if s.facts.Managed {
 		if err := s.applyPlan(ctx); err != nil {
 			return err
@@ -120,7 +119,7 @@ func (s *session) acquireSlot(ctx context.Context) error {
 		if !errors.Is(err, replication.ErrSlotActive) {
 			return err
 		}
-		s.status.setPhase(phase.PhaseStandby)
+		s.status.setPhase(connector.PhaseStandby)
 		if f := &s.facts; f.Checkpoint.Source == f.Database.Source() && f.Slot.ConfirmedFlush <= f.Checkpoint.Position.LSN {
 			s.memory.slot.sawSlot(s.o.DSN, f.Checkpoint.Source)
 		}

@@ -10,20 +10,18 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/syncrep"
-	"github.com/walrelay/walrelay/internal/detect/content"
-	"github.com/walrelay/walrelay/internal/detect/membership"
-	"github.com/walrelay/walrelay/internal/detect/quiet"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/content"
+	"github.com/walrelay/walrelay/internal/tables/membership"
+	"github.com/walrelay/walrelay/internal/tables/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // runLoop assembles the loop and the goroutines around it, and streams from cp.
@@ -95,7 +93,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	l.confirm()
 	s.status.setPosition(cp.Position)
 	s.status.recovered()
-	s.status.setPhase(phase.PhaseStreaming)
+	s.status.setPhase(connector.PhaseStreaming)
 	s.log.Info().Stringer("lsn", cp.Position.LSN).Stringer("position", cp.Position).Msg(logmsg.Streaming)
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -166,7 +164,7 @@ func (s *session) findKept(ctx context.Context) (outbox.Kept, error) {
 	}
 	kept, skipped, err := outbox.FindKept(ctx, s.conn, s.facts.Checkpoint, s.targets, func(entry string) bool {
 		backlog, _ := glob.Lookup(s.o.Snapshot.Outbox, entry)
-		return !s.o.Snapshot.Never && backlog != plan.BacklogNone
+		return !s.o.Snapshot.Never && backlog != snapshot.BacklogNone
 	})
 	if err == nil {
 		s.pending.SetKept(kept, skipped, s.facts.Database.WALEnd)
@@ -204,7 +202,7 @@ func (s *session) newMonitor(
 	return &monitor{
 		slot: s.o.Slot, intervals: s.o.Intervals, conns: conns, poller: poller,
 		horizons: newHorizonFinder(publications), isrShort: s.catalog.ISRShort, status: s.status, inbox: in, log: s.log,
-		gate: quiet.QuietGate{Logger: s.log}, sender: s.sender, reread: rereadWatch{onStandby: s.facts.Database.InRecovery},
+		gate: QuietGate{Logger: s.log}, sender: s.sender, reread: rereadWatch{onStandby: s.facts.Database.InRecovery},
 		tables: tableSync{
 			surveyor: s.surveyor, input: s.surveyInput(), state: s.tables, outboxes: s.outboxes, series: s.o.Series,
 			subscribed: s.subscribed, managed: !s.o.Existing, startPlan: s.plan, identities: s.o.identitySetter(),

@@ -3,10 +3,10 @@ package relay
 import (
 	"context"
 
-	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/fold"
-	"github.com/walrelay/walrelay/internal/repair/sweep"
-	"github.com/walrelay/walrelay/internal/routing/registry"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/sweep"
+	"github.com/walrelay/walrelay/router/registry"
 )
 
 // newSweepWorkers returns the goroutines that read topics for sweeps. Their results go to the loop.

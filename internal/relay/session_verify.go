@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/recovery"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // errReadOnly ends a session that finds its primary in recovery. Patroni, for one, starts a crashed leader read-only
@@ -39,7 +39,7 @@ func (s *session) awaitPromotion() error {
 		m.wasPrimary = true
 		return nil
 	}
-	reads := !s.o.Snapshot.Never || slices.ContainsFunc(slices.Collect(maps.Values(f.Checkpoint.Tables)), plan.MustFinish)
+	reads := !s.o.Snapshot.Never || slices.ContainsFunc(slices.Collect(maps.Values(f.Checkpoint.Tables)), snapshot.MustFinish)
 	if !f.Managed && f.SlotFound && (len(s.o.After) == 0 && !reads || s.o.Snapshot.PrimaryDSN != "") {
 		return nil // a standby will do
 	}

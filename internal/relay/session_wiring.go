@@ -8,17 +8,17 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/topicwatch"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/routing"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	events "github.com/walrelay/walrelay/router/outbox"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // The functions in this file copy what the session knows so far into values for other components. Later steps of the
@@ -39,7 +39,7 @@ func (s *session) planner() *capture.Planner {
 		waited = nil // no table can be read
 	}
 	return &capture.Planner{
-		Selection: &plan.Selection{
+		Selection: &snapshot.Selection{
 			PlanOptions: s.o.Snapshot, Match: s.o.Router.Tables, Keys: s.o.Router.Keys, Filters: s.o.Publications.Rows,
 			Outboxes: s.o.Publications.Outbox, Entries: s.outboxes, SetAside: s.tables.SetAside.OIDs, Waited: waited,
 			HidesKey: capture.HidesKey(s.columns, s.o.Existing, s.facts.Checkpoint.Trees, s.surveyor.Lineage().StandsAlone),
@@ -71,7 +71,7 @@ func (s *session) topics() kafkaTopics {
 		catalog: s.catalog, store: s.store, spec: s.o.Topics, written: s.facts.Checkpoint.Partitions, log: s.log,
 		events: s.events, acls: &s.memory.acls, router: s.router, blocked: s.blocked, incidents: &s.tables.Incidents,
 		roles:   s.topicRoles(s.facts.Checkpoint.Members),
-		entryOf: func(c *replication.Change) *events.Options { return routing.OutboxOf(s.router, s.o.Router, c) },
+		entryOf: func(c *replication.Change) *events.Options { return connector.OutboxOf(s.router, s.o.Router, c) },
 	}
 }
 
@@ -105,13 +105,13 @@ func (s *session) tableTopics() func(schema, table string) checkpoint.Topic {
 	}
 }
 
-func (s *session) routingInput() routing.RouterInput {
+func (s *session) routingInput() connector.RouterInput {
 	o := s.o.Router
 	o.Database = s.facts.Database.Name
 	if s.columns.Options != nil {
 		o.Columns = s.columns.Options
 	}
-	return routing.RouterInput{
+	return connector.RouterInput{
 		Options: o, Topics: s.catalog, Lookup: s.lookup, Checkpoint: s.facts.Checkpoint, Lineage: s.surveyor.Lineage(),
 		Mappings: s.mappings(),
 	}
@@ -121,10 +121,10 @@ func (s *session) routingInput() routing.RouterInput {
 func (s *session) trialRouters() func() (*router.Router, error) {
 	in, outboxes := s.routingInput(), s.outboxes
 	if s.o.EventsWait {
-		in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.SkipOrWait(e) }
+		in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return undelivered.SkipOrWait(e) }
 	}
 	return func() (*router.Router, error) {
-		r, err := routing.NewStaticRouter(in)
+		r, err := connector.NewStaticRouter(in)
 		if err != nil {
 			return nil, err
 		}

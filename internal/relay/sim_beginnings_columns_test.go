@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/bindings"
 )
 
 // migrateOutbox adds a column that a first start would use for events, or renames a column. The entry stays as it is.
@@ -50,7 +50,7 @@ func (s *beginningSim) rowOf(e *outboxEvent) []string {
 }
 
 // mapOutbox is session.mapOutboxes.
-func (s *beginningSim) mapOutbox(options router.Options, book *mapping.Mappings, cp checkpoint.Checkpoint) {
+func (s *beginningSim) mapOutbox(options router.Options, book *bindings.Mappings, cp checkpoint.Checkpoint) {
 	trial, err := router.NewRouter(options, s.topics)
 	s.must(err)
 	_, err = trial.OutboxUses(s.outbox())
@@ -62,7 +62,7 @@ func (s *beginningSim) mapOutbox(options router.Options, book *mapping.Mappings,
 	}
 }
 
-// outboxLayouts implements mapping.Catalog.
+// outboxLayouts implements bindings.Catalog.
 type outboxLayouts struct{ world *beginningSim }
 
 func (c outboxLayouts) Layouts([]uint32) (map[uint32][]string, error) {

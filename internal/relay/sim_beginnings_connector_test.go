@@ -9,12 +9,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/routing/mapping"
+	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/bindings"
 	events "github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -22,7 +21,7 @@ import (
 // restart kills the process, and starts another.
 func (s *beginningSim) restart() {
 	s.endSession()
-	s.waits = waiting.NewWaitBoard(nil, s.logger())
+	s.waits = undelivered.NewWaitBoard(nil, s.logger())
 	s.begin(capture.NewState(nil, zerolog.Nop()))
 }
 
@@ -74,7 +73,7 @@ func (s *beginningSim) begin(state *capture.State) {
 }
 
 // outboxOptions has dead-letter.events: wait.
-func (s *beginningSim) outboxOptions(book *mapping.Mappings) router.Options {
+func (s *beginningSim) outboxOptions(book *bindings.Mappings) router.Options {
 	o := s.routerOptions()
 	if s.listed {
 		o.Outbox = []events.Options{{
@@ -82,7 +81,7 @@ func (s *beginningSim) outboxOptions(book *mapping.Mappings) router.Options {
 			Columns: map[string]string{"aggregate_id": "v", "payload": "n"},
 		}}
 	}
-	var skips waiting.Skips
+	var skips undelivered.Skips
 	o.OnFailedEvent = func(e extras.FailedEvent) error { return skips.Decide(context.Background(), &s.skips, e) }
 	o.Mapper = book.Mapper(outboxLayouts{s}, []string{"s.a"})
 	return o
@@ -95,7 +94,7 @@ func (s *beginningSim) outboxPlanner(state *capture.State) *capture.Planner {
 	if s.listed {
 		selection.Outboxes = []string{"s.a"}
 	}
-	p.Scripted, p.Mappings = beginningCatalog{simCatalog{s.db, selection}, s}, mapping.NewMappings(s.load().Bindings)
+	p.Scripted, p.Mappings = beginningCatalog{simCatalog{s.db, selection}, s}, bindings.NewMappings(s.load().Bindings)
 	p.ScriptedBacklog = func(t snapshot.Table) capture.Backlog {
 		t.Identity = t.Key
 		return capture.Backlog{Table: t, Settled: s.r.IntN(2) == 0, Empty: len(s.events) == 0}

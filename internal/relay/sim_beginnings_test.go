@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -52,7 +52,7 @@ type beginningSim struct {
 
 	topics *eventTopics
 	skips  storedSkips
-	waits  *waiting.WaitBoard // of the process
+	waits  *undelivered.WaitBoard // of the process
 }
 
 type outboxEvent struct {
@@ -222,7 +222,7 @@ func (s *beginningSim) settle(d time.Duration) {
 		return
 	}
 	s.logf("the session ends: %v", s.err)
-	switch event, waits := errors.AsType[*waiting.WaitError](s.err); {
+	switch event, waits := errors.AsType[*undelivered.WaitError](s.err); {
 	case waits:
 		s.reportWait(event)
 	case errors.Is(s.err, errLookedAhead):

@@ -7,7 +7,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -37,7 +36,7 @@ func (k *eventTopics) EnsureTopic(_ context.Context, topic string, _ *replicatio
 	return nil
 }
 
-// storedSkips implements waiting.SkipStore.
+// storedSkips implements undelivered.SkipStore.
 type storedSkips struct{ value []byte }
 
 func (k *storedSkips) LoadSkips(context.Context, int64) ([]byte, int64, error) {
@@ -65,10 +64,10 @@ func (s *beginningSim) operate() {
 }
 
 // skip is the command outbox skip.
-func (s *beginningSim) skip(event *waiting.WaitError, all bool) {
+func (s *beginningSim) skip(event *undelivered.WaitError, all bool) {
 	s.logf("event %s is skipped, all: %t", event.ID, all)
-	skip := waiting.Skip{Token: event.Token(), All: all, Until: uint64(s.db.end) - 1}
-	s.must(waiting.AddSkip(context.Background(), &s.skips, skip))
+	skip := undelivered.Skip{Token: event.Token(), All: all, Until: uint64(s.db.end) - 1}
+	s.must(undelivered.AddSkip(context.Background(), &s.skips, skip))
 	for _, e := range s.owed {
 		sameCause := all && topicOfAggregate(e.aggregate) == event.Topic
 		e.skipped = e.skipped || sameCause || e.id == event.ID
@@ -76,7 +75,7 @@ func (s *beginningSim) skip(event *waiting.WaitError, all bool) {
 }
 
 // reportWait is session.reportWaitingEvent. The event must have a cause, and what precedes it must be delivered.
-func (s *beginningSim) reportWait(event *waiting.WaitError) {
+func (s *beginningSim) reportWait(event *undelivered.WaitError) {
 	at := s.owedIndex(event.ID)
 	if at < 0 || !s.topics.refused[event.Topic] {
 		s.fail("an event waits without a cause: %v", event)

@@ -8,25 +8,24 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/detect/content"
-	"github.com/walrelay/walrelay/internal/detect/membership"
-	"github.com/walrelay/walrelay/internal/detect/partitions"
+	"github.com/walrelay/walrelay/internal/tables/content"
+	"github.com/walrelay/walrelay/internal/tables/membership"
+	"github.com/walrelay/walrelay/internal/tables/partitions"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // simCatalog answers the queries of capture, membership and verify.
 type simCatalog struct {
 	*simDatabase
-	selection *plan.Selection
+	selection *snapshot.Selection
 }
 
 func (c simCatalog) Published(ctx context.Context, _ []string) ([]snapshot.Table, error) {
 	return c.Names(ctx, c.selection)
 }
 
-func (c simCatalog) Names(_ context.Context, s *plan.Selection) ([]snapshot.Table, error) {
+func (c simCatalog) Names(_ context.Context, s *snapshot.Selection) ([]snapshot.Table, error) {
 	return c.list(s.SetAside()), nil
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/detect/content"
+	"github.com/walrelay/walrelay/internal/tables/content"
 	"github.com/walrelay/walrelay/replication"
 )
 

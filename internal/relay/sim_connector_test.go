@@ -12,17 +12,16 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/detect/content"
-	"github.com/walrelay/walrelay/internal/detect/membership"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/repair/sweep"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/capture"
+	"github.com/walrelay/walrelay/internal/tables/content"
+	"github.com/walrelay/walrelay/internal/tables/membership"
+	"github.com/walrelay/walrelay/internal/tables/survey"
+	"github.com/walrelay/walrelay/internal/tables/sweep"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lookup"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // simSession is what a reconnect destroys. It stands in for session.runLoop and the monitor, whose parts need servers.
@@ -75,9 +74,9 @@ func (s *sim) topicOf(table string) string {
 	return "t"
 }
 
-func (s *sim) selection(state *capture.State) *plan.Selection {
-	selection := &plan.Selection{
-		PlanOptions: plan.PlanOptions{Readers: 1, Rows: 3, Bytes: 1 << 20}, Match: s.routerOptions().Tables,
+func (s *sim) selection(state *capture.State) *snapshot.Selection {
+	selection := &snapshot.Selection{
+		PlanOptions: snapshot.PlanOptions{Readers: 1, Rows: 3, Bytes: 1 << 20}, Match: s.routerOptions().Tables,
 		HidesKey: capture.HidesKey(lookup.Columns{}, false, nil, nil), SetAside: state.SetAside.OIDs,
 	}
 	selection.RereadLimit = s.options.rereadLimit
@@ -300,7 +299,7 @@ func (simSink) WaitVisible(context.Context) error           { return nil }
 
 type noObserver struct{}
 
-func (noObserver) setPhase(phase.Phase)                     {}
+func (noObserver) setPhase(connector.Phase)                 {}
 func (noObserver) setBuffered(int64)                        {}
 func (noObserver) setDelivering(time.Time)                  {}
 func (noObserver) addDelivered(*router.Batch)               {}

@@ -5,13 +5,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tables/audit"
+	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/router"
 )
 
-// This file takes options from a configuration, as internal/wiring does.
+// This file takes options from a configuration, as internal/command/wiring does.
 
 // withDefaults is the setting for a file of only the required keys.
 const withDefaults = "defaults"

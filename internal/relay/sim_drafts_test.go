@@ -13,8 +13,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/fold"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 

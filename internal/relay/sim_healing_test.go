@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/repair/audit"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/audit"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/router"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // simKafka holds the committed records.
@@ -158,9 +158,9 @@ func (s *sim) load() checkpoint.Checkpoint {
 	return *k.decoded
 }
 
-func (k *simKafka) requestsFrom(_ context.Context, offset int64) (plan.RequestBatch, error) {
+func (k *simKafka) requestsFrom(_ context.Context, offset int64) (snapshot.RequestBatch, error) {
 	deleted := func(r checkpoint.Request) bool { return r.ID == "" }
-	return plan.RequestBatch{
+	return snapshot.RequestBatch{
 		Requests: slices.DeleteFunc(slices.Clone(k.requests[offset:]), deleted), From: offset, Next: int64(len(k.requests)),
 	}, nil
 }

@@ -8,9 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/repair/audit"
-	"github.com/walrelay/walrelay/internal/tablestate"
-	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
+	"github.com/walrelay/walrelay/internal/tables/audit"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -274,7 +273,7 @@ func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 		if !s.did["dismiss "+t.id] {
 			continue
 		}
-		state, err := auditstate.ParseAuditState(member.Audit)
+		state, err := tablestate.ParseAuditState(member.Audit)
 		s.must(err)
 		if state.Kept.After(s.keptSince[name]) {
 			s.keptSince[name] = state.Kept

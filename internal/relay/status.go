@@ -7,41 +7,40 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/base/rowvalue"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
-	"github.com/walrelay/walrelay/internal/repair/audit"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/internal/tables/audit"
+	"github.com/walrelay/walrelay/internal/tables/survey"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // Status is a copy of the connector's state, for /status.
 type Status struct {
-	Name         string      `json:"name"`
-	Phase        phase.Phase `json:"phase"`
-	Since        time.Time   `json:"since,omitzero"`
-	Slot         string      `json:"slot"`
-	Position     string      `json:"position"`  // committed to Kafka
-	Confirmed    string      `json:"confirmed"` // confirmed to PostgreSQL
-	LagBytes     int64       `json:"lag_bytes"`
-	LagSeconds   float64     `json:"lag_seconds"`
-	CatchUp      Seconds     `json:"catch_up_seconds"` // at the current rates, or "never"
-	Consumed     float64     `json:"delivered_bytes_per_second"`
-	Produced     float64     `json:"written_bytes_per_second"`
-	RetainedWAL  int64       `json:"slot_retained_wal_bytes"`
-	Spilled      int64       `json:"slot_spill_bytes"` // on the server, since its statistics were reset
-	BufferBytes  int64       `json:"buffer_bytes"`
-	RecordRate   float64     `json:"records_per_second"`
-	Transactions uint64      `json:"transactions"`
-	Records      uint64      `json:"records"`
-	DeadLetters  uint64      `json:"dead_letters,omitempty"`
+	Name         string          `json:"name"`
+	Phase        connector.Phase `json:"phase"`
+	Since        time.Time       `json:"since,omitzero"`
+	Slot         string          `json:"slot"`
+	Position     string          `json:"position"`  // committed to Kafka
+	Confirmed    string          `json:"confirmed"` // confirmed to PostgreSQL
+	LagBytes     int64           `json:"lag_bytes"`
+	LagSeconds   float64         `json:"lag_seconds"`
+	CatchUp      Seconds         `json:"catch_up_seconds"` // at the current rates, or "never"
+	Consumed     float64         `json:"delivered_bytes_per_second"`
+	Produced     float64         `json:"written_bytes_per_second"`
+	RetainedWAL  int64           `json:"slot_retained_wal_bytes"`
+	Spilled      int64           `json:"slot_spill_bytes"` // on the server, since its statistics were reset
+	BufferBytes  int64           `json:"buffer_bytes"`
+	RecordRate   float64         `json:"records_per_second"`
+	Transactions uint64          `json:"transactions"`
+	Records      uint64          `json:"records"`
+	DeadLetters  uint64          `json:"dead_letters,omitempty"`
 	// Snapshot is the snapshot progress, or nil if there is none.
-	Snapshot *plan.Status `json:"snapshot,omitempty"`
+	Snapshot *snapshot.Status `json:"snapshot,omitempty"`
 	// Audit has an entry for each table if the audit is on.
 	Audit []audit.TableStatus `json:"audit,omitempty"`
 	// AuditProgress sums up Audit in one line.
@@ -57,7 +56,7 @@ type Status struct {
 	// Pending has the outbox tables whose rows are marked or deleted, under the same name as with polling.
 	Pending []outbox.Count `json:"tables,omitempty"`
 	// WaitingEvent is the event that cannot be delivered, or nil.
-	WaitingEvent *waiting.WaitingEvent `json:"waiting_event,omitempty"`
+	WaitingEvent *undelivered.WaitingEvent `json:"waiting_event,omitempty"`
 	// WaitingFor lists the transactions that slot creation, a horizon or a snapshot waits for, and other long steps.
 	WaitingFor []string `json:"waiting_for,omitempty"`
 	// SetAside lists the selected tables that are not captured for now. They make the connector unready only if
@@ -83,7 +82,7 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 		s.hideValues(now)
 	}
 	s.Describe(r.o.WithRisks(list), now)
-	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == phase.PhaseStreaming {
+	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == connector.PhaseStreaming {
 		p := problem.Problem{Code: problem.Refused, Text: refusal.What, Advice: problem.Advice{Remedy: refusal.Remedy}}
 		p.Message = advise.Message(refusal)
 		p.Message.Runbook = "walrelaytablessetaside"
@@ -99,13 +98,13 @@ func (s *Status) hideValues(now time.Time) {
 		s.Audit[i].HideValues(now)
 	}
 	for i := range s.SetAside {
-		s.SetAside[i].Reason = rowvalue.HideKnownValues(s.SetAside[i].Reason)
+		s.SetAside[i].Reason = problem.HideKnownValues(s.SetAside[i].Reason)
 	}
 	if s.Snapshot != nil {
 		s.Snapshot = new(*s.Snapshot) // it is shared
 		s.Snapshot.Tables = maps.Clone(s.Snapshot.Tables)
 		for name, t := range s.Snapshot.Tables {
-			t.Stall = rowvalue.HideKnownValues(t.Stall)
+			t.Stall = problem.HideKnownValues(t.Stall)
 			s.Snapshot.Tables[name] = t
 		}
 	}
@@ -129,7 +128,7 @@ func (s *Status) Describe(list []problem.Problem, now time.Time) {
 // Ready returns the instance's role, and an error if it is not fulfilling that role.
 func (r *Relay) Ready() (role string, err error) {
 	p := r.status.readinessPhase(time.Now())
-	return phase.RoleOf(p), phase.Ready(p, r.Status().Unready())
+	return connector.RoleOf(p), connector.Ready(p, r.Status().Unready())
 }
 
 // Healthy returns an error if the process cannot recover without a restart.
@@ -137,7 +136,7 @@ func (r *Relay) Healthy() error { return r.status.supervisor.Healthy() }
 
 // metrics are the relay's own. Packages kafka and capture have those of records and tables.
 type metrics struct {
-	state       *phase.PhaseGauge
+	state       *connector.PhaseGauge
 	position    prometheus.Gauge
 	confirmed   prometheus.Gauge
 	buffer      prometheus.Gauge
@@ -153,7 +152,7 @@ func newMetrics(reg prometheus.Registerer, lag func() (seconds, catchUp float64)
 		return prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
 	m := &metrics{
-		state:       phase.NewPhaseGauge(reg, phase.WALPhases()),
+		state:       connector.NewPhaseGauge(reg, connector.WALPhases()),
 		position:    gauge("walrelay_checkpoint_position", "LSN of the newest committed checkpoint, as a number."),
 		confirmed:   gauge("walrelay_confirmed_position", "LSN confirmed to PostgreSQL, as a number."),
 		buffer:      gauge("walrelay_buffer_bytes", "Bytes read from PostgreSQL and not yet committed in Kafka."),

@@ -15,9 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -28,12 +26,12 @@ type statusBoard struct {
 	log     zerolog.Logger
 	metrics *metrics
 
-	stall         phase.Stall
+	stall         connector.Stall
 	kafkaAnswered atomic.Int64 // when the requests were last read, in Unix nanoseconds
 	kafka         kafka.Trouble
 	supervisor    *connector.Supervisor
-	connected     phase.Connections
-	event         *waiting.WaitBoard
+	connected     connector.Connections
+	event         *undelivered.WaitBoard
 	deadEvents    *undelivered.LedgerBoard
 	events        atomic.Pointer[kafka.EventTopics]  // of the latest session, or nil
 	stream        atomic.Pointer[replication.Stream] // the one that holds the slot, or nil
@@ -67,14 +65,14 @@ type statusBoard struct {
 }
 
 func newStatusBoard(reg prometheus.Registerer, log zerolog.Logger) *statusBoard {
-	b := &statusBoard{log: log, status: Status{Phase: phase.PhaseStarting, Since: time.Now()}, sampledAt: time.Now()}
+	b := &statusBoard{log: log, status: Status{Phase: connector.PhaseStarting, Since: time.Now()}, sampledAt: time.Now()}
 	b.metrics = newMetrics(reg, func() (float64, float64) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		seconds, catchUp := b.lagNow(time.Now())
 		return seconds, float64(catchUp)
 	})
-	b.supervisor, b.event = connector.NewSupervisor(reg, log), waiting.NewWaitBoard(reg, log)
+	b.supervisor, b.event = connector.NewSupervisor(reg, log), undelivered.NewWaitBoard(reg, log)
 	b.deadEvents = undelivered.NewLedgerBoard(reg)
 	b.connected.Register(reg, &b.stall)
 	return b
@@ -129,9 +127,9 @@ func (b *statusBoard) problems() []problem.Problem {
 // A standby instance has no lag, because another instance delivers. b.mu must be held.
 func (b *statusBoard) lagNow(now time.Time) (seconds float64, catchUp Seconds) {
 	switch {
-	case b.sampled || b.status.Phase == phase.PhaseStopped:
+	case b.sampled || b.status.Phase == connector.PhaseStopped:
 		return b.status.LagSeconds, b.status.CatchUp
-	case b.status.Phase == phase.PhaseStandby:
+	case b.status.Phase == connector.PhaseStandby:
 		return 0, 0
 	}
 	return b.status.LagSeconds + now.Sub(b.sampledAt).Seconds(), Seconds(math.Inf(1))
@@ -144,29 +142,29 @@ func (b *statusBoard) recovered() {
 	b.supervisor.Recovered()
 }
 
-func (b *statusBoard) setPhase(p phase.Phase) {
+func (b *statusBoard) setPhase(p connector.Phase) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p == phase.PhaseStandby || b.status.Phase == phase.PhaseStandby { // the lag belongs to the other instance
+	if p == connector.PhaseStandby || b.status.Phase == connector.PhaseStandby { // the lag belongs to the other instance
 		b.metrics.lagBytes.Set(0)
 		b.status.LagBytes, b.status.LagSeconds, b.sampledAt = 0, 0, time.Now()
 	}
-	if !starting(p) || p == phase.PhaseRetrying {
+	if !starting(p) || p == connector.PhaseRetrying {
 		b.resumeBy = time.Time{}
 	}
 	if starting(p) && !starting(b.status.Phase) {
 		b.startingSince = time.Now()
 	}
-	b.status.Phase, b.status.Since = p, phase.PhaseSince(b.status.Phase, p, b.status.Since, time.Now())
-	if p == phase.PhaseStandby {
+	b.status.Phase, b.status.Since = p, connector.PhaseSince(b.status.Phase, p, b.status.Since, time.Now())
+	if p == connector.PhaseStandby {
 		b.deadEvents.Set(nil) // the leader shows them
 		b.undelivered = time.Time{}
 	}
-	if phase.IsOutage(p) && !b.undelivered.IsZero() { // the outage began before the session gave up
+	if connector.IsOutage(p) && !b.undelivered.IsZero() { // the outage began before the session gave up
 		b.status.Since = b.undelivered
 	}
 	b.metrics.state.Set(p)
-	b.sampled = b.sampled && (p == phase.PhaseStreaming || p == phase.PhaseStopping)
+	b.sampled = b.sampled && (p == connector.PhaseStreaming || p == connector.PhaseStopping)
 }
 
 // setProblem records a failure. The zero value clears it.
@@ -322,5 +320,5 @@ func (b *statusBoard) setRetained(wal replication.WAL) {
 
 // delivering reports whether Kafka takes deliveries. An idle stream has none, so Kafka must answer other requests too.
 func (b *statusBoard) delivering() bool {
-	return b.stall.Took() == 0 && time.Since(time.Unix(0, b.kafkaAnswered.Load())) < phase.StallAfter
+	return b.stall.Took() == 0 && time.Since(time.Unix(0, b.kafkaAnswered.Load())) < connector.StallAfter
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/repair/audit"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tables/audit"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 const quotesRow = `ERROR: invalid input syntax for type integer: "ada" (SQLSTATE 22P02)`
@@ -28,7 +28,7 @@ func showsAda(t *testing.T, s Status) bool {
 }
 
 func TestProblemsShowValuesOnlyBehindAToken(t *testing.T) {
-	event := &waiting.WaitError{FailedEvent: extras.FailedEvent{Outbox: "t", ID: "ada", Detail: `topic name "ada lovelace"`}}
+	event := &undelivered.WaitError{FailedEvent: extras.FailedEvent{Outbox: "t", ID: "ada", Detail: `topic name "ada lovelace"`}}
 	for _, hide := range []bool{false, true} {
 		r := New(Options{Spec: connector.Spec{HideValues: hide}})
 		r.status.event.Set(event, replication.WAL{}, time.Now())
@@ -43,7 +43,7 @@ func TestProblemsShowValuesOnlyBehindAToken(t *testing.T) {
 
 func TestTheOtherFieldsOfTheStatusLoseTheirValues(t *testing.T) {
 	counts, examples := map[string]int64{"missing": 1}, []audit.Example{{Key: `{"name":"ada"}`}}
-	shared := &plan.Status{Tables: map[string]plan.TableStatus{"t": {Stall: quotesRow}}}
+	shared := &snapshot.Status{Tables: map[string]snapshot.TableStatus{"t": {Stall: quotesRow}}}
 	s := Status{
 		Snapshot: shared, SetAside: []survey.SetAside{{Table: "t", Reason: quotesRow}},
 		Audit: []audit.TableStatus{

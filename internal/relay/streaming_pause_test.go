@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 func TestUnsuitableTransactionsCauseNoStormOfSessions(t *testing.T) {
@@ -31,18 +31,18 @@ func TestUnsuitableTransactionsCauseNoStormOfSessions(t *testing.T) {
 func TestOnlyAReadWithSomethingToLosePreventsAPass(t *testing.T) {
 	for _, tt := range []struct {
 		table string
-		read  plan.TableStatus
+		read  snapshot.TableStatus
 		want  bool
 	}{
-		{"public.new", plan.TableStatus{State: "waiting"}, true},
-		{"public.new", plan.TableStatus{State: "reading"}, true},
-		{"public.new", plan.TableStatus{State: "reading", Rows: 1}, false},
-		{"tenant.outbox", plan.TableStatus{State: "waiting"}, false},
+		{"public.new", snapshot.TableStatus{State: "waiting"}, true},
+		{"public.new", snapshot.TableStatus{State: "reading"}, true},
+		{"public.new", snapshot.TableStatus{State: "reading", Rows: 1}, false},
+		{"tenant.outbox", snapshot.TableStatus{State: "waiting"}, false},
 	} {
-		reads := &plan.Status{Total: 2, Done: 1, Tables: map[string]plan.TableStatus{
+		reads := &snapshot.Status{Total: 2, Done: 1, Tables: map[string]snapshot.TableStatus{
 			tt.table: tt.read, "public.outbox": {State: "done", Rows: 5},
 		}}
-		if got := readsAllowPass(reads, map[string]string{"*.outbox": plan.BacklogPending}); got != tt.want {
+		if got := readsAllowPass(reads, map[string]string{"*.outbox": snapshot.BacklogPending}); got != tt.want {
 			t.Errorf("%s %+v: %t, want %t", tt.table, tt.read, got, tt.want)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/walrelay/walrelay/internal/tablestate"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -10,13 +10,13 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/connector/topicwatch"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lookup"
 	"github.com/walrelay/walrelay/router/outbox"
 )
 
@@ -29,7 +29,7 @@ type kafkaTopics struct {
 	events  *kafka.EventTopics
 	entryOf func(*replication.Change) *outbox.Options
 	router  *router.Router // nil early in a start
-	acls    *waiting.ACLFinder
+	acls    *undelivered.ACLFinder
 	store   *kafka.Store
 	spec    kafka.TopicSpec
 	written map[string]int32 // partition counts of the topics in the checkpoint

@@ -6,10 +6,10 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // newSender returns the session's Sender of undelivered events. stop ends its search, and waits for it.
@@ -28,7 +28,7 @@ func (s *session) newSender(
 
 // withoutOrders passes the requests for undelivered events to late. It is for the start, before the loop does that.
 func withoutOrders(load capture.RequestLoader, late *undelivered.Sender) capture.RequestLoader {
-	return func(ctx context.Context, from int64) (plan.RequestBatch, error) {
+	return func(ctx context.Context, from int64) (snapshot.RequestBatch, error) {
 		b, err := load(ctx, from)
 		b.Requests = late.Accept(b.Requests)
 		return b, err

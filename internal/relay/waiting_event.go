@@ -7,11 +7,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // decideFailedEvent returns the router's hook that makes an event wait unless it is skipped, or nil if events do not
@@ -42,8 +42,8 @@ func (s *session) questions(ctx context.Context, state outbox.CopyState) *outbox
 
 // hasUnstoredQuestion reports whether the loop stops at a possible copy, and must store that before anybody sees it.
 func (l *loop) hasUnstoredQuestion() bool {
-	event, waits := errors.AsType[*waiting.WaitError](l.stop.cause)
-	return waits && waiting.IsCopy(event.Reason) && l.tables.HasUnstoredMembers()
+	event, waits := errors.AsType[*undelivered.WaitError](l.stop.cause)
+	return waits && undelivered.IsCopy(event.Reason) && l.tables.HasUnstoredMembers()
 }
 
 // reportWaitingEvent shows the event at which the loop has ended with err, if it has. It returns the session's result.
@@ -51,9 +51,9 @@ func (s *session) reportWaitingEvent(ctx context.Context, err error) error {
 	if s.o.EventsWait {
 		s.memory.acls.SessionEnded(err)
 	} else {
-		s.memory.acls = waiting.ACLFinder{}
+		s.memory.acls = undelivered.ACLFinder{}
 	}
-	event, ok := errors.AsType[*waiting.WaitError](err)
+	event, ok := errors.AsType[*undelivered.WaitError](err)
 	if !ok {
 		return err
 	}
@@ -67,14 +67,14 @@ func (s *session) reportWaitingEvent(ctx context.Context, err error) error {
 		s.log.Warn().Err(walErr).Msg("cannot measure the WAL that the waiting event retains")
 	}
 	s.status.event.Set(event, wal, time.Now())
-	s.status.setPhase(phase.PhaseRetrying)
+	s.status.setPhase(connector.PhaseRetrying)
 	return err
 }
 
 // waitingEvent returns the event that waits, or nil. Instances take turns at it, so only one that keeps standing by
 // leaves it to the leader. b.mu must be held.
-func (b *statusBoard) waitingEvent(now time.Time) *waiting.WaitingEvent {
-	if b.status.Phase == phase.PhaseStandby && now.Sub(b.status.Since) > phase.WaitRepeat {
+func (b *statusBoard) waitingEvent(now time.Time) *undelivered.WaitingEvent {
+	if b.status.Phase == connector.PhaseStandby && now.Sub(b.status.Since) > connector.WaitRepeat {
 		b.event.Clear()
 	}
 	return b.event.Status()
@@ -82,13 +82,13 @@ func (b *statusBoard) waitingEvent(now time.Time) *waiting.WaitingEvent {
 
 // retriedEvent is the event at which an earlier session has ended.
 type retriedEvent struct {
-	event    *waiting.WaitError // nil if there is none, or once it has passed
+	event    *undelivered.WaitError // nil if there is none, or once it has passed
 	onPassed func()
 	// For an existing row: the rows of its table that were sent before this session, and with the last checkpoint.
 	rowsBefore, rows int64
 }
 
-func newRetriedEvent(board *waiting.WaitBoard, cp checkpoint.Checkpoint) retriedEvent {
+func newRetriedEvent(board *undelivered.WaitBoard, cp checkpoint.Checkpoint) retriedEvent {
 	r := retriedEvent{event: board.Event(), onPassed: board.Clear}
 	if r.event != nil {
 		r.rowsBefore = cp.Tables[r.event.Table].Rows
@@ -105,7 +105,7 @@ func (r *retriedEvent) sending(cp *checkpoint.Checkpoint) {
 // checkRetriedEvent ends the wait once Kafka has what follows the event.
 func (l *loop) checkRetriedEvent() {
 	r := &l.retried
-	if r.event == nil || errors.Is(l.stop.cause, waiting.ErrWaiting) {
+	if r.event == nil || errors.Is(l.stop.cause, undelivered.ErrWaiting) {
 		return
 	}
 	passed := uint64(l.committed.LSN) > r.event.Commit

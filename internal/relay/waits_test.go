@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -21,17 +21,17 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 		lines       int // in 50 s
 		eachSecond  func(b *statusBoard, began time.Time)
 	}{
-		{"streaming", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(phase.PhaseStreaming) }},
-		{"standing by", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(phase.PhaseStandby) }},
+		{"streaming", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(connector.PhaseStreaming) }},
+		{"standing by", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(connector.PhaseStandby) }},
 		{"a warning at each login", "", 0, func(b *statusBoard, _ time.Time) {
-			b.setPhase(phase.PhaseStandby)
+			b.setPhase(connector.PhaseStandby)
 			b.addServerWarning("role password will expire soon", time.Now())
 		}},
-		{"fencing", "previous transaction", 3, func(b *statusBoard, _ time.Time) { b.setPhase(phase.PhaseFencing) }},
+		{"fencing", "previous transaction", 3, func(b *statusBoard, _ time.Time) { b.setPhase(connector.PhaseFencing) }},
 		{"sessions that fail", "connection refused", 3, func(b *statusBoard, _ time.Time) {
-			b.setPhase(phase.PhaseConnecting)
+			b.setPhase(connector.PhaseConnecting)
 			b.setProblem(problem.Problem{Text: "connection refused"})
-			b.setPhase(phase.PhaseRetrying)
+			b.setPhase(connector.PhaseRetrying)
 		}},
 		{"a quota", "throttles", 4, func(b *statusBoard, began time.Time) {
 			b.setDelivering(began)
@@ -64,13 +64,13 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 
 func TestAConnectorWithAnUnreservedSlotIsNotReady(t *testing.T) {
 	b := newStatusBoard(nil, zerolog.Nop())
-	b.setPhase(phase.PhaseStreaming)
+	b.setPhase(connector.PhaseStreaming)
 	b.sampled = true
 	for _, status := range []string{"extended", "unreserved", "reserved"} {
 		b.setSlot(replication.Slot{Name: "s", WALStatus: status})
 		s := b.current()
 		s.Describe(b.problems(), time.Now())
-		if err := phase.Ready(s.Phase, s.Problems); (err != nil) != (status == "unreserved") {
+		if err := connector.Ready(s.Phase, s.Problems); (err != nil) != (status == "unreserved") {
 			t.Errorf("wal_status %s: got %v", status, err)
 		}
 	}
@@ -78,19 +78,19 @@ func TestAConnectorWithAnUnreservedSlotIsNotReady(t *testing.T) {
 
 func TestAnInstanceStaysReadyWhileItResumesAfterABacklog(t *testing.T) {
 	for _, c := range []struct {
-		next  phase.Phase
+		next  connector.Phase
 		after time.Duration
 		ready bool
 	}{
-		{phase.PhaseConnecting, 29 * time.Second, true}, {phase.PhaseFencing, time.Second, true},
-		{phase.PhaseConnecting, time.Minute, false}, {phase.PhaseRetrying, time.Second, false}, {phase.PhaseStopped, 0, false},
+		{connector.PhaseConnecting, 29 * time.Second, true}, {connector.PhaseFencing, time.Second, true},
+		{connector.PhaseConnecting, time.Minute, false}, {connector.PhaseRetrying, time.Second, false}, {connector.PhaseStopped, 0, false},
 	} {
 		b := newStatusBoard(nil, zerolog.Nop())
-		b.setPhase(phase.PhaseStreaming)
+		b.setPhase(connector.PhaseStreaming)
 		b.backlogRead(time.Now())
 		b.setPhase(c.next)
 		now := time.Now().Add(c.after)
-		ready := phase.Ready(b.readinessPhase(now), nil) == nil && len(b.currentWait(now).Problems()) == 0
+		ready := connector.Ready(b.readinessPhase(now), nil) == nil && len(b.currentWait(now).Problems()) == 0
 		if ready != c.ready {
 			t.Errorf("%s after %s: ready is %t", c.next, c.after, ready)
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/walrelay/walrelay/internal/base/outboxname"
+	"github.com/walrelay/walrelay/internal/base/naming"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
@@ -109,8 +109,8 @@ func guessColumn(f eventField, s *Source, taken map[int]bool) int {
 			continue
 		}
 		// A usual name outweighs a part of a name, which outweighs the type.
-		score, folded := 0, outboxname.Fold(c.name)
-		if rank := outboxname.OutboxRoles[f.rule().name].Rank(c.name); rank >= 0 {
+		score, folded := 0, naming.Fold(c.name)
+		if rank := naming.OutboxRoles[f.rule().name].Rank(c.name); rank >= 0 {
 			score += 100_000 - 1000*rank
 		}
 		if w := slices.IndexFunc(words, func(w string) bool { return strings.Contains(folded, w) }); w >= 0 {

@@ -3,8 +3,7 @@ package outbox
 import (
 	"fmt"
 
-	"github.com/walrelay/walrelay/internal/base/template"
-	"github.com/walrelay/walrelay/internal/base/topicname"
+	"github.com/walrelay/walrelay/internal/base/naming"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -22,7 +21,7 @@ type templatePart struct {
 	column  int
 	part    valuePart // of the column's value
 	name    string    // field name as written in the template
-	funcs   []template.Func
+	funcs   []naming.Func
 }
 
 // valuePart is a part of a value.
@@ -74,7 +73,7 @@ type columnPart struct {
 
 // compileRowTemplate parses source and resolves its fields in scope.
 func compileRowTemplate(source string, scope templateScope) (*rowTemplate, error) {
-	parsed, err := template.ParseTemplate(source)
+	parsed, err := naming.ParseTemplate(source)
 	if err != nil {
 		return nil, fmt.Errorf("compile template %q: %w", source, err)
 	}
@@ -94,7 +93,7 @@ func compileTopic(source string, scope templateScope) (*rowTemplate, error) {
 }
 
 // resolvePart binds a field to its column. A constant becomes literal text.
-func resolvePart(p template.Part, scope templateScope) (templatePart, error) {
+func resolvePart(p naming.Part, scope templateScope) (templatePart, error) {
 	name := p.Field
 	part := templatePart{literal: p.Literal, column: -1, name: name, funcs: p.Funcs}
 	if name == "" {
@@ -109,9 +108,9 @@ func resolvePart(p template.Part, scope templateScope) (templatePart, error) {
 		return part, nil
 	}
 	if c, ok := scope.constants[name]; ok {
-		text := string(template.ApplyFuncs([]byte(c), 0, part.funcs))
+		text := string(naming.ApplyFuncs([]byte(c), 0, part.funcs))
 		if scope.inTopic {
-			text = topicname.TopicSegment(text)
+			text = naming.TopicSegment(text)
 		}
 		return templatePart{literal: text, column: -1}, nil
 	}
@@ -140,7 +139,7 @@ func (t *rowTemplate) appendTo(dst []byte, row replication.Tuple) (out []byte, e
 			dst = append(dst, p.part.of(v.Text)...)
 		}
 		if len(p.funcs) > 0 {
-			dst = template.ApplyFuncs(dst, start, p.funcs)
+			dst = naming.ApplyFuncs(dst, start, p.funcs)
 		}
 		if len(dst) == start && empty == "" {
 			empty = p.name

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/template"
+	"github.com/walrelay/walrelay/internal/base/naming"
 )
 
 func testScope() templateScope {
@@ -90,7 +90,7 @@ func FuzzTemplateFunctions(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text, from, to string) {
 		row := rowOf(text)
 		if from != "" && text != null {
-			tpl := &rowTemplate{parts: []templatePart{{column: 0, funcs: []template.Func{{Kind: template.FuncReplace, From: from, To: to}}}}}
+			tpl := &rowTemplate{parts: []templatePart{{column: 0, funcs: []naming.Func{{Kind: naming.FuncReplace, From: from, To: to}}}}}
 			if got, _ := tpl.appendTo(nil, row); string(got) != strings.ReplaceAll(text, from, to) {
 				t.Errorf("replace %q by %q in %q: %q", from, to, text, got)
 			}
@@ -98,7 +98,7 @@ func FuzzTemplateFunctions(f *testing.F) {
 		if text == null || strings.ToValidUTF8(text, "") != text {
 			return
 		}
-		tpl := &rowTemplate{parts: []templatePart{{column: 0, funcs: []template.Func{{Kind: template.FuncLower}}}}}
+		tpl := &rowTemplate{parts: []templatePart{{column: 0, funcs: []naming.Func{{Kind: naming.FuncLower}}}}}
 		if got, _ := tpl.appendTo(nil, row); string(got) != strings.ToLower(text) {
 			t.Errorf("lower %q: %q", text, got)
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/aws"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/command/rights"
+	"github.com/walrelay/walrelay/internal/kafka"
 )
 
 func TestWithIAMTheRemedyIsAPolicy(t *testing.T) {
@@ -18,11 +18,11 @@ func TestWithIAMTheRemedyIsAPolicy(t *testing.T) {
 	}
 	defer client.Close()
 	k := cluster{section: section{area: areaKafka}, client: client}
-	need := k.aclFor("outbox.event."+probeSuffix, rights.OpRead)
+	need := k.aclFor("outbox.event."+probeSuffix, kafka.OpRead)
 	k.addNeed("event-topics-unreadable", eventReaders, need)
 	const want = `{"Effect": "Allow", "Action": ["kafka-cluster:DescribeTopic", "kafka-cluster:ReadData"], ` +
 		`"Resource": "arn:aws:kafka:REGION:ACCOUNT:topic/CLUSTER/*/outbox.event.*"}`
-	refusal := k.principal().Refuse("reset", []rights.ACLNeed{need})
+	refusal := k.principal().Refuse("reset", []kafka.ACLNeed{need})
 	for _, text := range []string{k.found.Format(80), k.found.KafkaScript(), refusal.Error()} {
 		if !strings.Contains(text, want) || strings.Contains(text, "kafka-acls") {
 			t.Errorf("want only the statement %s in:\n%s", want, text)

@@ -6,8 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -92,7 +91,7 @@ func (s *recordedStart) tableTopics(o *Options) map[string]bool {
 		if !o.isOutbox(t.String()) {
 			topic := s.preview.TableTopic(t.Schema, t.Name)
 			member, known := s.checkpoint.Members[t.String()]
-			captured := known && memberstate.IsCaptured(member)
+			captured := known && checkpoint.IsCaptured(member)
 			topics[topic] = topics[topic] || captured
 		}
 	}

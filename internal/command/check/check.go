@@ -8,9 +8,9 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
-	"github.com/walrelay/walrelay/internal/routing/registry"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/registry"
 )
 
 // Start is a dry run of a connector's start.

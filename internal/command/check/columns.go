@@ -12,8 +12,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -45,7 +45,7 @@ func (d *database) listColumns(ctx context.Context) (list []TableColumns, err er
 		return nil, nil
 	}
 	oids := replication.OIDs(d.preview.Tables)
-	defer pertable.ReadTogether(d.conn, oids)()
+	defer postgres.ReadTogether(d.conn, oids)()
 	all, err := survey.ReadSecrets(ctx, d.conn, oids)
 	if err != nil {
 		return nil, err

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -71,7 +71,7 @@ SELECT l.* FROM pg_catalog.pg_roles r, pg_catalog.pg_database d, LATERAL (VALUES
 // checkConnections compares the connections that the configuration needs with the limits of the server behind key.
 func (d *database) checkConnections(ctx context.Context, conn *replication.Conn, key string) error {
 	least, withoutTurns, ample := d.o.connections(d.facts.Database.Version)
-	if pgsession.Pooled(conn) {
+	if postgres.Pooled(conn) {
 		d.add("pooler-in-use", OK,
 			"%s leads through a pooler; its pool must have %d connections for each instance", key, least)
 		return nil
@@ -89,7 +89,7 @@ func (d *database) checkConnections(ctx context.Context, conn *replication.Conn,
 			limit = "the connection limit of " + strings.ToLower(kind) + " " + name
 		}
 		needed := withoutTurns
-		if kind == "ROLE" { // see pgsession.Queue
+		if kind == "ROLE" { // see postgres.Queue
 			needed = least
 		}
 		if free < needed && !d.o.skipRows { // the load of other programs must not decide about a reload

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/base/units"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 )
 
@@ -59,7 +59,7 @@ func (d *database) estimate(ctx context.Context, tables, outboxes []uint32) (*Es
 		e.setDuration(int64(d.o.Survey.Snapshot.MaxRate))
 	}
 	var walRate *float64
-	if _, err := pgsession.Optional(ctx, d.conn, walRateSQL, nil, &walRate); err != nil || all.Read == 0 {
+	if _, err := postgres.Optional(ctx, d.conn, walRateSQL, nil, &walRate); err != nil || all.Read == 0 {
 		return nil, err
 	}
 	if walRate != nil {
@@ -86,10 +86,10 @@ func retainedWAL(bytesPerSecond, read, backlog float64, a anchor.Retention) int6
 func (e *Estimate) lines() (size, duration string) {
 	wal := "an unknown amount"
 	if e.WAL != nil {
-		wal = units.Bytes(*e.WAL)
+		wal = wording.Bytes(*e.WAL)
 	}
 	return fmt.Sprintf("reads about %d rows in %s, and writes %s before compression",
-			e.Rows, units.Bytes(e.Read), units.Bytes(e.Written)),
+			e.Rows, wording.Bytes(e.Read), wording.Bytes(e.Written)),
 		fmt.Sprintf("takes %s at up to %d rows/s and %s/s, and retains %s of WAL meanwhile",
-			units.Duration(time.Duration(max(e.Seconds, 1))*time.Second), e.Rate, units.Bytes(assumedBytes), wal)
+			wording.Duration(time.Duration(max(e.Seconds, 1))*time.Second), e.Rate, wording.Bytes(assumedBytes), wal)
 }

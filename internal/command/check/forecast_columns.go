@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/detect/content"
-	"github.com/walrelay/walrelay/internal/detect/membership"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/internal/tables/content"
+	"github.com/walrelay/walrelay/internal/tables/membership"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/survey"
+	"github.com/walrelay/walrelay/router/lineage"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // columnForecast finds the values that earlier records will lack, as after ADD COLUMN … DEFAULT or RENAME COLUMN.
@@ -23,7 +23,7 @@ type columnForecast struct {
 // pollColumns must follow each poll of the forecast.
 func (t *trial) pollColumns(ctx context.Context, preview survey.Preview) error {
 	f := t.forecast
-	layouts, err := content.ReadLayouts(ctx, t.conn, plan.OIDs(f.tables))
+	layouts, err := content.ReadLayouts(ctx, t.conn, snapshot.OIDs(f.tables))
 	if err != nil {
 		return err
 	}

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/detect/membership"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/membership"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 	"github.com/walrelay/walrelay/snapshot"
 )
 

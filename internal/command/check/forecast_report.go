@@ -6,12 +6,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/detect/membership"
-	"github.com/walrelay/walrelay/internal/detect/partitions"
-	"github.com/walrelay/walrelay/internal/repair"
-	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/membership"
+	"github.com/walrelay/walrelay/internal/tables/partitions"
+	"github.com/walrelay/walrelay/internal/tables/repair"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -51,7 +50,7 @@ func (t *trial) reportForecast(ctx context.Context, k *cluster) {
 func (t *trial) reportAttached(table snapshot.Table, names []string) {
 	switch {
 	case len(names) == 0:
-	case policy.Decide(policy.OriginAttached, t.newWork(table).facts).Reads():
+	case tablestate.Decide(tablestate.OriginAttached, t.newWork(table).facts).Reads():
 		t.add("migration-partitions-read", OK, "table %s gets partitions whose rows will be read, which sends %s: %s",
 			table, aboutRows(sumRows(t.forecast.sizes, names)), list(names))
 	default:
@@ -76,7 +75,7 @@ func (t *trial) reportRemoved(table snapshot.Table, lost, suspects []string) {
 		t.add("migration-partitions-kept", OK,
 			"table %s loses rows that its topic is set to keep, those of %s", table, list(kept))
 	}
-	state, err := auditstate.ParseAuditState(t.facts.Checkpoint.Members[table.String()].Audit)
+	state, err := tablestate.ParseAuditState(t.facts.Checkpoint.Members[table.String()].Audit)
 	hasKeptRows := len(kept) > 0 || err != nil || !state.Kept.IsZero()
 	switch w := t.newWork(table); {
 	case len(names) == 0:
@@ -84,7 +83,7 @@ func (t *trial) reportRemoved(table snapshot.Table, lost, suspects []string) {
 		t.add("migration-partitions-stay", Warning, "table %s loses rows that will stay in its topic, those of %s; "+
 			"their deletes will wait for approval, because the topic keeps other rows on purpose", table, list(names))
 	case w.facts.Keyed:
-		w.cause = policy.CausePartition
+		w.cause = tablestate.CausePartition
 		if gone := sumRows(t.forecast.formerSizes, names); w.rows+gone > 0 {
 			w.diff = &rowDiff{rows: w.rows, gone: max(gone, 1)}
 		}
@@ -110,14 +109,14 @@ func (t *trial) newWork(table snapshot.Table) work {
 		Topic: t.migrated.TableTopic, TypedKeys: t.forecast.members.TypedKeys(),
 		FormerKeyTypes: len(member.FormerKeyTypes) > 0,
 	}}
-	w.facts = policy.Facts{
+	w.facts = tablestate.Facts{
 		Wanted: spec.Snapshot.ReadsTable(table.Schema, table.Name), Compares: membership.CanCompare(spec.Router),
-		Keyed: table.Key != nil, KeepsRows: policy.KeepsRows(spec.Router.Skip), Partial: !table.Whole,
+		Keyed: table.Key != nil, KeepsRows: tablestate.KeepsRows(spec.Router.Skip), Partial: !table.Whole,
 	}
 	// It asks nobody, so it cannot fail.
 	w.facts.MayTruncate, _ = spec.Router.MayTruncate("", table.Schema, table.Name, w.facts.Keyed)
 	last := t.facts.Checkpoint.Tables[table.OID]
-	_, w.facts.AboveLimit = policy.AboveLimit(max(table.Estimate, w.rows), last, spec.Snapshot.RereadLimit)
+	_, w.facts.AboveLimit = tablestate.AboveLimit(max(table.Estimate, w.rows), last, spec.Snapshot.RereadLimit)
 	unread := last.Table != "" && last.State != checkpoint.TableDone
 	pending := slices.ContainsFunc(t.forecast.pending, func(f membership.Finding) bool { return f.Table == name })
 	w.unsettled = unread || pending || len(stale.Warnings(member.Marks)) > 0
@@ -130,9 +129,9 @@ func (t *trial) newWork(table snapshot.Table) work {
 // workFor is newWork for a change in the catalog.
 func (t *trial) workFor(f membership.Finding) work {
 	w := t.newWork(t.forecast.table(f.OID))
-	w.cause, w.why = string(policy.CauseOf(f.Why)), f.Why
+	w.cause, w.why = string(tablestate.CauseOf(f.Why)), f.Why
 	if f.InDoubt {
-		w.origin = policy.OriginDoubted
+		w.origin = tablestate.OriginDoubted
 	}
 	keepsPartitions := t.facts.Checkpoint.Trees[f.OID] != nil &&
 		glob.Value(t.o.DroppedPartitions, f.Table) != partitions.Delete
@@ -150,7 +149,7 @@ func (t *trial) workFor(f membership.Finding) work {
 // differsUnwarned reports whether the audit has found differences, or a warning was dismissed. The next comparison
 // sends those rows too, whatever its cause. Kept partitions leave the same trace as a dismissal, and cause no record.
 func differsUnwarned(m checkpoint.Member, keepsPartitions bool) bool {
-	state, err := auditstate.ParseAuditState(m.Audit)
+	state, err := tablestate.ParseAuditState(m.Audit)
 	dismissed := !state.Kept.IsZero() && !keepsPartitions
 	return err != nil || dismissed || len(state.Differences) > 0
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/repair"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tables/repair"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 func TestTheForecastIsOKOnlyIfNothingIsSentOrAsked(t *testing.T) {
@@ -17,7 +17,7 @@ func TestTheForecastIsOKOnlyIfNothingIsSentOrAsked(t *testing.T) {
 		"its topic was not found":          func(w *work) { w.topic = nil },
 		"as by retention":                  func(w *work) { w.topic.shortened = true },
 		"may not be read, so it will be":   func(w *work) { w.topic.forbidden = true },
-		"stale, because its topic may not": func(w *work) { w.topic.forbidden, w.cause = true, policy.CausePartition },
+		"stale, because its topic may not": func(w *work) { w.topic.forbidden, w.cause = true, tablestate.CausePartition },
 		"the table is above":               func(w *work) { w.facts.AboveLimit = true },
 		"will differ is not known":         func(w *work) { w.diff = nil },
 		"not known, so at worst":           func(w *work) { w.unsettled = true },
@@ -29,8 +29,8 @@ func TestTheForecastIsOKOnlyIfNothingIsSentOrAsked(t *testing.T) {
 		"100 rows after a truncate":        func(w *work) { w.diff.changed, w.facts.Keyed = 1, false },
 	} {
 		w := work{
-			origin: policy.OriginDoubted, cause: policy.CauseRewrite, rows: 100, topic: &topicSize{records: 120}, diff: &rowDiff{rows: 100},
-			facts:  policy.Facts{Wanted: true, Compares: true, Keyed: true, MayTruncate: true},
+			origin: tablestate.OriginDoubted, cause: tablestate.CauseRewrite, rows: 100, topic: &topicSize{records: 120}, diff: &rowDiff{rows: 100},
+			facts:  tablestate.Facts{Wanted: true, Compares: true, Keyed: true, MayTruncate: true},
 			repair: repair.Forecast{Members: maps.All(map[string]checkpoint.Member{})},
 		}
 		change(&w)

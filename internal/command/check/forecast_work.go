@@ -3,18 +3,17 @@ package check
 import (
 	"fmt"
 
-	"github.com/walrelay/walrelay/internal/repair"
-	"github.com/walrelay/walrelay/internal/tablestate"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/repair"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // work is all that decides what the repair of one table reads and sends.
 type work struct {
-	origin policy.Origin
+	origin tablestate.Origin
 	cause  string
 	why    stale.Subject
-	facts  policy.Facts
+	facts  tablestate.Facts
 	repair repair.Forecast
 	rows   int64
 	// unsettled means that the topic may differ from the table even without the migration.
@@ -26,7 +25,7 @@ type work struct {
 
 // need returns what the connector's detectors would note.
 func (w work) need() tablestate.Need {
-	if w.origin == policy.OriginDoubted {
+	if w.origin == tablestate.OriginDoubted {
 		return tablestate.Need{Cause: stale.InDoubt, Why: w.why}
 	}
 	return tablestate.Need{Cause: stale.Cause(w.cause), Why: w.why}
@@ -44,13 +43,13 @@ func (w work) describe() (status, text string) {
 	switch comparesFirst := w.comparesFirst(); {
 	case !w.facts.Wanted:
 		return Warning, "will be marked as stale, because its snapshots are off"
-	case !comparesFirst && w.origin == policy.OriginDoubted:
+	case !comparesFirst && w.origin == tablestate.OriginDoubted:
 		return Warning, "cannot be compared with its topic because of source.skip; after an approval it " + w.wholeRead()
 	case resends:
 		return Warning, "will be read again, which sends " + aboutRows(w.rows) + w.approval()
 	case !comparesFirst:
 		return Warning, w.wholeRead() + w.approval()
-	case w.topic != nil && w.topic.forbidden && w.cause == policy.CausePartition:
+	case w.topic != nil && w.topic.forbidden && w.cause == tablestate.CausePartition:
 		return Warning, "will be marked as stale, because its topic may not be read"
 	case w.topic != nil && w.topic.forbidden:
 		return Warning, "has a topic that may not be read, so it " + w.wholeRead() + w.approval()
@@ -115,19 +114,19 @@ func (w work) result() string {
 
 func (w work) wholeRead() string {
 	read := "will be read again, which sends " + aboutRows(w.rows)
-	switch decided := policy.Decide(policy.OriginAdmitted, w.facts); {
-	case decided == policy.PlanMark:
+	switch decided := tablestate.Decide(tablestate.OriginAdmitted, w.facts); {
+	case decided == tablestate.PlanMark:
 		return "will have a stale topic, because it has no key and the configuration rules out a truncate"
-	case decided == policy.PlanTruncateThenRead:
+	case decided == tablestate.PlanTruncateThenRead:
 		return read + " after a truncate"
-	case decided == policy.PlanRead:
+	case decided == tablestate.PlanRead:
 		return read
 	case w.topic != nil && w.topic.forbidden:
 		return read + ", perhaps after a truncate"
 	}
 	read += ", and may search " + w.records() + " for keys to delete"
 	keepsKeys := w.knowsDiff() && w.diff.gone == 0
-	mayChangeKeys := policy.ChangesKeys(w.cause) && !keepsKeys
+	mayChangeKeys := tablestate.ChangesKeys(w.cause) && !keepsKeys
 	if w.repair.FormerKeyTypes || mayChangeKeys {
 		read += "; if it deletes former keys, all rows are sent a second time"
 	}

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/detect/content"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/content"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lineage"
 )
 
 // checkFormats warns if this file would add records to a topic that has another format, or other keys. The connector

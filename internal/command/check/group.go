@@ -8,7 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/wrap"
+	"github.com/walrelay/walrelay/internal/base/wording"
 )
 
 // maxGroups limits the problems that Brief shows, and the warnings too.
@@ -59,7 +59,7 @@ func (r Report) Brief(width int) string {
 		}
 		b.WriteString(group[:1].Format(width))
 		if others := group[1:].subjects(); len(others) > 0 {
-			b.WriteString(wrap.WrapProse(indent, fmt.Sprintf("the same for %d more: %s", len(others), list(others)), width))
+			b.WriteString(wording.WrapProse(indent, fmt.Sprintf("the same for %d more: %s", len(others), list(others)), width))
 		}
 	}
 	if omitted > 0 {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/wrap"
-	"github.com/walrelay/walrelay/internal/survey/guard"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/tables/guard"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -67,13 +67,13 @@ func (d *database) checkGuard(ctx context.Context) error {
 		return nil
 	}
 	if !wanted {
-		f.SetRemedy("the file asks for no guard, so remove it: " + problem.Run(wrap.OneLine(g.DropSQL())))
+		f.SetRemedy("the file asks for no guard, so remove it: " + problem.Run(wording.OneLine(g.DropSQL())))
 		return nil
 	}
 	// The memberships are a part of the guard's statement, so that they are undone if the guard is skipped.
 	var memberships []string
 	if f.owners, err = d.readOwners(ctx); f.owners != "" {
-		memberships = []string{wrap.WrapSQL(membershipSQL(f.owners))}
+		memberships = []string{wording.WrapSQL(membershipSQL(f.owners))}
 	}
 	f.Fix, f.scripted, f.purpose, f.installs = g.CreateSQL(memberships...), true, purposeGuard, g.Describe()
 	return err

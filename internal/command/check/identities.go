@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
 
 // SetIdentities runs the statements with which the script of --fix gives tables a replica identity, and returns those
@@ -36,7 +36,7 @@ func withPreview(ctx context.Context, o Options, f func(*database) error) (err e
 		return err
 	}
 	defer func() { _ = d.conn.Close(ctx) }() // each statement commits by itself
-	if err := pgsession.Set(ctx, d.conn, pgsession.Settings{"lock_timeout": "5s"}); err != nil {
+	if err := postgres.Set(ctx, d.conn, postgres.Settings{"lock_timeout": "5s"}); err != nil {
 		return err
 	}
 	// The connector reports refusals. They may be about a table that a later migration creates.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/replay"
-	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/router"
 )
@@ -18,7 +17,7 @@ import (
 // The script grants them all the same, because an incident leaves no time to ask for ACLs.
 func (k *cluster) checkIncidentCommands(ctx context.Context) {
 	k.checkCommand(ctx, "reset-denied", "reset",
-		rights.ACLNeed{Name: k.o.Checkpoint.Topic, Operations: []string{rights.OpDelete}})
+		kafka.ACLNeed{Name: k.o.Checkpoint.Topic, Operations: []string{kafka.OpDelete}})
 	if k.o.Anchor.Enabled() || len(k.o.Publications.Outbox) > 0 { // outbox replay needs no anchor slot
 		k.checkCommand(ctx, "replay-denied", "replay", replay.DefaultNeeds(k.o.Spec)...)
 	}
@@ -28,7 +27,7 @@ func (k *cluster) checkIncidentCommands(ctx context.Context) {
 func (k *cluster) checkEventCommands(ctx context.Context) {
 	if topic := k.o.Router.DeadLetterTopic; topic != "" && len(k.o.Router.Outbox) > 0 {
 		k.checkCommand(ctx, "dead-letters-unreadable", "verify --repair",
-			rights.ACLNeed{Name: topic, Operations: []string{rights.OpRead}})
+			kafka.ACLNeed{Name: topic, Operations: []string{kafka.OpRead}})
 	}
 	k.unreadable = map[string][]string{}
 	for _, outbox := range k.o.Router.Outbox {
@@ -72,7 +71,7 @@ func (k *cluster) checkReadable(ctx context.Context, destination string) (unread
 	}
 	coveredByPrefix := denies(topics[destination], kmsg.ACLOperationRead)
 	if coveredByPrefix {
-		need := rights.ACLNeed{Name: destination, Operations: []string{rights.OpRead}}
+		need := kafka.ACLNeed{Name: destination, Operations: []string{kafka.OpRead}}
 		if varies {
 			need.Prefix = prefix
 		}
@@ -84,14 +83,14 @@ func (k *cluster) checkReadable(ctx context.Context, destination string) (unread
 		}
 		unreadable = append(unreadable, displayName(name))
 		if !coveredByPrefix {
-			need := rights.ACLNeed{Name: name, Operations: []string{rights.OpRead}}
+			need := kafka.ACLNeed{Name: name, Operations: []string{kafka.OpRead}}
 			k.addNeed("event-topics-unreadable", eventReaders, need).subject = name
 		}
 	}
 	return unreadable, nil
 }
 
-func (k *cluster) checkCommand(ctx context.Context, id problem.ID, command string, needs ...rights.ACLNeed) {
+func (k *cluster) checkCommand(ctx context.Context, id problem.ID, command string, needs ...kafka.ACLNeed) {
 	missing, err := k.principal().Missing(ctx, needs...)
 	if err != nil {
 		k.add("command-acls-not-checked", Warning, "the ACLs of walrelay %s could not be tried: %v", command, err)
@@ -101,15 +100,15 @@ func (k *cluster) checkCommand(ctx context.Context, id problem.ID, command strin
 	}
 }
 
-func (k *cluster) addNeed(id problem.ID, command string, n rights.ACLNeed) *Finding {
+func (k *cluster) addNeed(id problem.ID, command string, n kafka.ACLNeed) *Finding {
 	f := k.add(id, Warning, "walrelay %s needs %s", command, n)
 	k.allow(f, n)
 	f.scripted = true
 	return f
 }
 
-func (k *cluster) principal() rights.Principal {
-	return rights.Principal{
+func (k *cluster) principal() kafka.Principal {
+	return kafka.Principal{
 		Client: k.client, Brokers: k.o.Producer.Client.Brokers, User: k.o.KafkaUser,
 		CheckpointTopic: k.o.Checkpoint.Topic,
 	}

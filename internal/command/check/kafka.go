@@ -16,7 +16,6 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
@@ -81,7 +80,7 @@ func (k *cluster) checkTransactions(ctx context.Context) {
 	switch err := k.principal().TryTransactionalID(ctx, id); {
 	case kafka.TransactionalIDRefused(err):
 		f := k.add("transactional-id-denied", Problem, "not authorized to use transactional id %s", id)
-		k.allow(f, rights.ACLNeed{Name: id, TransactionalID: true, Operations: []string{rights.OpWrite, rights.OpDescribe}})
+		k.allow(f, kafka.ACLNeed{Name: id, TransactionalID: true, Operations: []string{kafka.OpWrite, kafka.OpDescribe}})
 	case k.failed(problem.WithID(unsupported, kafka.RefuseUnsupported(err))):
 	case errors.Is(err, kerr.CoordinatorNotAvailable):
 		k.add("no-transaction-coordinator", Problem,
@@ -139,7 +138,7 @@ func (k *cluster) checkCheckpoint(ctx context.Context) *kafka.Store {
 	if need := t.needs(true, kmsg.ACLOperationRead); need != nil {
 		f := k.add("checkpoint-topic-denied", Problem,
 			"not authorized for checkpoint topic %s: it needs %s", name, list(need))
-		k.allow(f, rights.ACLNeed{Name: name, Operations: need})
+		k.allow(f, kafka.ACLNeed{Name: name, Operations: need})
 		return nil
 	}
 	switch {
@@ -172,7 +171,7 @@ func (k *cluster) command(tool, args string) string {
 }
 
 // allow gives f the remedy for a missing ACL. No script can change a policy of IAM.
-func (k *cluster) allow(f *Finding, n rights.ACLNeed) {
+func (k *cluster) allow(f *Finding, n kafka.ACLNeed) {
 	f.acl = n.String()
 	if p := k.principal(); kafka.UsesIAM(p.Client) {
 		f.SetRemedy(kafka.AddToPolicy + ": " + problem.Run(n.Statement()))

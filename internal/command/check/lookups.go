@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -11,12 +11,11 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/routing/mapping"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/survey/guard"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/guard"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/bindings"
 )
 
 // Migration is a script to try in a transaction that is rolled back.
@@ -58,7 +57,7 @@ type trial struct {
 	forecast    *forecast                        // nil with source.mode: polling
 	truncated   map[uint32]bool                  // by OID
 	migrated    survey.Preview                   // the tables that are new, or have another name or no key any more
-	mappings    *mapping.Mappings                // of the outboxes; it follows their columns through the migration
+	mappings    *bindings.Mappings               // of the outboxes; it follows their columns through the migration
 	before      map[uint32]*replication.Relation // the tables before the migration, by OID
 	inexact     bool                             // a statement could not run as it is written
 }
@@ -75,7 +74,7 @@ type schema struct {
 func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k *cluster) Report {
 	t := &trial{section: section{area: areaMigration}, o: o, facts: f}
 	t.marks, t.truncated = o.Polling || len(o.Survey.After) > 0, map[uint32]bool{}
-	t.mappings = mapping.NewMappings(f.Checkpoint.Bindings)
+	t.mappings = bindings.NewMappings(f.Checkpoint.Bindings)
 	if !o.Polling {
 		t.forecast = newForecast(o.Spec, f.Checkpoint)
 	}
@@ -242,7 +241,7 @@ func (t *trial) limit(ctx context.Context) error {
 	}
 	deadline, _ := ctx.Deadline()
 	left := max(time.Until(deadline).Milliseconds(), 1)
-	_, err := t.conn.Exec(ctx, fmt.Sprintf(limitSQL, left, min(left, pgsession.AbandonedAfter.Milliseconds())))
+	_, err := t.conn.Exec(ctx, fmt.Sprintf(limitSQL, left, min(left, postgres.AbandonedAfter.Milliseconds())))
 	return err
 }
 
@@ -313,7 +312,7 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	if _, err := t.conn.Exec(ctx, t.asConnector); err != nil {
 		return s, err
 	}
-	defer pertable.ReadTogether(t.conn, nil)() // the surveys share what they read
+	defer postgres.ReadTogether(t.conn, nil)() // the surveys share what they read
 	s.area = areaMigration
 	spared, err := outbox.FindSpared(ctx, t.conn)
 	if err != nil {

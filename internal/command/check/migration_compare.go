@@ -8,13 +8,12 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/secretname"
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/survey/identity"
+	"github.com/walrelay/walrelay/internal/base/naming"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/router/lookup"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // compare adds the findings that are new, and the changes that consumers would notice.
@@ -61,9 +60,9 @@ func (t *trial) compare(before, after schema) {
 }
 
 // compareIdentities is for a database in CI, whose tables lack the identities that the connector has set in production.
-func (t *trial) compareIdentities(before, after []identity.IdentityChange) {
+func (t *trial) compareIdentities(before, after []survey.IdentityChange) {
 	for _, c := range after {
-		wasPossible := func(old identity.IdentityChange) bool { return old.Table == c.Table && old.SQL != "" }
+		wasPossible := func(old survey.IdentityChange) bool { return old.Table == c.Table && old.SQL != "" }
 		if c.BreaksWrites && slices.ContainsFunc(before, wasPossible) {
 			t.addAbout("migration-fails-writes", c.Table, Problem,
 				"the migration makes UPDATE and DELETE on %s fail once source.replica-identity "+
@@ -76,7 +75,7 @@ func (t *trial) compareIdentities(before, after []identity.IdentityChange) {
 // and neither a trial nor a database in CI has those.
 func (t *trial) reportReplacedOutbox(name string) {
 	const steps = "docs/how-to/outbox.md#rename-or-replace-an-outbox-table"
-	if o := t.o.Survey; glob.Value(o.Snapshot.Outbox, name) != plan.BacklogPending || o.After.Of(name) != outbox.AfterKeep {
+	if o := t.o.Survey; glob.Value(o.Snapshot.Outbox, name) != snapshot.BacklogPending || o.After.Of(name) != connector.AfterKeep {
 		t.add("migration-replaces-outbox", Warning,
 			"outbox table %s is replaced, which can skip or repeat events, or stop the connector", name).
 			Remedy = "follow " + steps
@@ -140,7 +139,7 @@ func (t *trial) reportTokens(after survey.Preview, rel *replication.Relation) {
 	table, names := rel.Schema+"."+rel.Name, columnNames(rel)
 	rules := after.Columns.Of(rel.OID, table, names)
 	for _, name := range names {
-		if secretname.IsSecretInTable(rel.Name, name, textCategory) && !rules.Hides(name) {
+		if naming.IsSecretInTable(rel.Name, name, textCategory) && !rules.Hides(name) {
 			t.add("migration-adds-secret", Warning,
 				"column %s of the new table %s looks like a secret, and will be sent in clear", name, table).
 				Remedy = "exclude or mask it in source.columns, list it under gone too, and reload before you migrate"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -8,10 +8,10 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/routing"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // abandonedSQL reports whether an insert that sets only the column $3 leaves the column $2 without the event's value:
@@ -28,8 +28,8 @@ SELECT CASE WHEN used.atthasdef OR used.attidentity <> '' THEN $4 ELSE NOT ` + c
 // checkSwaps finds the outboxes whose events use a renamed column, while new rows fill the column with its former name.
 // No such row can be delivered.
 func (t *trial) checkSwaps(ctx context.Context, s *schema, tables []replication.Table) error {
-	defer pertable.ReadTogether(t.conn, replication.OIDs(tables))()
-	r, err := routing.NewStaticRouter(routing.RouterInput{Options: t.o.Router, Lookup: lookup.New(ctx, t.conn), Mappings: t.mappings})
+	defer postgres.ReadTogether(t.conn, replication.OIDs(tables))()
+	r, err := connector.NewStaticRouter(connector.RouterInput{Options: t.o.Router, Lookup: lookup.New(ctx, t.conn), Mappings: t.mappings})
 	if err != nil {
 		return err
 	}

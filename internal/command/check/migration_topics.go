@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 

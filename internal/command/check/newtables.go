@@ -10,7 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/survey/publisher"
+	"github.com/walrelay/walrelay/internal/tables/guard"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -65,9 +65,9 @@ func (d *database) checkNewTables(ctx context.Context) error {
 	}
 	var installed []string
 	err := d.conn.QueryRow(ctx, "SELECT ARRAY(SELECT coalesce(pattern, '') FROM ("+
-		publisher.PublisherInstalledSQL("$1", "current_user")+") f)", publication).Scan(&installed)
+		guard.PublisherInstalledSQL("$1", "current_user")+") f)", publication).Scan(&installed)
 	if err != nil {
-		return fmt.Errorf("look for function %s: %w", publisher.PublisherName(publication), err)
+		return fmt.Errorf("look for function %s: %w", guard.PublisherName(publication), err)
 	}
 	var foreign []string
 	for _, t := range d.preview.Tables {
@@ -80,13 +80,13 @@ func (d *database) checkNewTables(ctx context.Context) error {
 		f.Fix, f.purpose = sql, purpose
 		return f
 	}
-	pattern := publisher.PublisherPattern(d.o.Tables, follow)
+	pattern := guard.PublisherPattern(d.o.Tables, follow)
 	switch current := slices.Contains(installed, pattern); {
 	case current && way != ByOwner:
-		d.add("new-tables-by-function", OK, "new tables are published through function %s", publisher.PublisherName(publication))
+		d.add("new-tables-by-function", OK, "new tables are published through function %s", guard.PublisherName(publication))
 	case way == ByFunction:
-		f := choose(functionPrice, purposeFunction, publisher.CreatePublisherSQL(publication, role.Grantee, pattern))
-		f.installs = publisher.DescribePublisher(publication)
+		f := choose(functionPrice, purposeFunction, guard.CreatePublisherSQL(publication, role.Grantee, pattern))
+		f.installs = guard.DescribePublisher(publication)
 	case len(foreign) == 0 && len(d.preview.Tables) > 0:
 		d.add("new-tables-by-owner", OK,
 			"new tables are published automatically if they have the same owner as the selected ones")
@@ -100,7 +100,7 @@ func (d *database) checkNewTables(ctx context.Context) error {
 	case len(installed) > 0:
 		d.add("new-tables-function-outdated", Warning,
 			"function %s was created for other source.tables, and accepts only those",
-			publisher.PublisherName(publication)).Remedy = "run the script of check --fix --new-tables=function again"
+			guard.PublisherName(publication)).Remedy = "run the script of check --fix --new-tables=function again"
 	case way == "":
 		d.add(idWaysOffer, Warning,
 			"a table that a later migration creates is set aside, because role %s may not publish it",

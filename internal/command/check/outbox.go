@@ -10,17 +10,16 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/routing"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/router/lookup"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // outboxes checks the pending rows of outbox tables.
@@ -68,8 +67,8 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 		return err
 	}
 	defer func() { _ = c.conn.Close(ctx) }() // nothing was written
-	limits := pgsession.Settings{"statement_timeout": "30s", "lock_timeout": "5s"}
-	if err := pgsession.Set(ctx, c.conn, limits); err != nil {
+	limits := postgres.Settings{"statement_timeout": "30s", "lock_timeout": "5s"}
+	if err := postgres.Set(ctx, c.conn, limits); err != nil {
 		return err
 	}
 	if !c.onlyLostSlot {
@@ -77,18 +76,18 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 			return err
 		}
 	}
-	defer pertable.ReadTogether(c.conn, oids)()
+	defer postgres.ReadTogether(c.conn, oids)()
 	relations, err := replication.Describe(ctx, c.conn, oids)
 	if err != nil {
 		return err
 	}
-	in := routing.RouterInput{Options: c.o.Router, Lookup: lookup.New(ctx, c.conn), Checkpoint: c.stored}
+	in := connector.RouterInput{Options: c.o.Router, Lookup: lookup.New(ctx, c.conn), Checkpoint: c.stored}
 	if c.topics != nil {
 		in.Topics = c.topics
 	}
 	in.Options.Polled, in.Options.Encoding = c.o.Polling, router.Encoding{} // no schema may be registered
-	in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.SkipOrWait(e) }
-	if c.router, err = routing.NewStaticRouter(in, slices.Collect(maps.Values(relations))...); err != nil {
+	in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return undelivered.SkipOrWait(e) }
+	if c.router, err = connector.NewStaticRouter(in, slices.Collect(maps.Values(relations))...); err != nil {
 		return err
 	}
 	for _, oid := range oids {
@@ -108,7 +107,7 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 func (c *outboxes) checkTable(ctx context.Context, rel *replication.Relation, name string) error {
 	var role, grantee string
 	var readable, secured bool
-	err := pertable.QueryTable(ctx, c.conn, `
+	err := postgres.QueryTable(ctx, c.conn, `
 SELECT current_user::text, `+catalogsql.Grantee("current_user")+`::text,
        `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
   FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&role, &grantee, &readable, &secured)
@@ -138,11 +137,11 @@ SELECT current_user::text, `+catalogsql.Grantee("current_user")+`::text,
 		return err
 	}
 	backlog := c.dueBacklog(&t)
-	if backlog == plan.BacklogAll {
+	if backlog == snapshot.BacklogAll {
 		t.Pending = ""
 	}
-	due := backlog != plan.BacklogNone
-	if !due && t.After == outbox.AfterKeep { // no row shows whether it was sent
+	due := backlog != snapshot.BacklogNone
+	if !due && t.After == connector.AfterKeep { // no row shows whether it was sent
 		return nil
 	}
 	return c.routeRows(ctx, rel, &t, due)
@@ -152,13 +151,13 @@ SELECT current_user::text, `+catalogsql.Grantee("current_user")+`::text,
 func (c *outboxes) dueBacklog(t *outbox.Table) string {
 	switch state := c.stored.Tables[t.OID].State; {
 	case c.o.Polling:
-		return plan.BacklogPending
+		return snapshot.BacklogPending
 	case c.o.Snapshot.Never, state == checkpoint.TableReading, state == checkpoint.TableDone:
-		return plan.BacklogNone
+		return snapshot.BacklogNone
 	}
 	backlog, _ := glob.Lookup(c.o.Snapshot.Outbox, t.String())
-	if capture.BacklogHasStreamed(c.stored, t.String(), t.OID, backlog == plan.BacklogPending) {
-		return plan.BacklogNone
+	if capture.BacklogHasStreamed(c.stored, t.String(), t.OID, backlog == snapshot.BacklogPending) {
+		return snapshot.BacklogNone
 	}
 	return backlog
 }

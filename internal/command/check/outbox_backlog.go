@@ -5,9 +5,10 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // checkBacklogs warns about new outbox tables whose rows would not be sent as their entries say. It needs no privilege
@@ -41,13 +42,13 @@ func (c *outboxes) backlogObstacle(name string, oid uint32) (id problem.ID, text
 	backlog, listed := glob.Lookup(c.o.Snapshot.Outbox, name)
 	member := c.stored.Members[name]
 	switch {
-	case !listed, backlog == plan.BacklogNone, member.Outbox && member.OID == oid:
+	case !listed, backlog == snapshot.BacklogNone, member.Outbox && member.OID == oid:
 	case c.o.Snapshot.Never:
 		return "outbox-rows-overridden",
 			"does not send its existing rows, because snapshot.mode: never overrides its entry",
 			"to send them, replace that mode with snapshot.exclude for the other tables; " +
 				"otherwise set snapshot: none in its outbox entry"
-	case member.Outbox && backlog == plan.BacklogPending && c.o.After.Of(name) == outbox.AfterKeep:
+	case member.Outbox && backlog == snapshot.BacklogPending && c.o.After.Of(name) == connector.AfterKeep:
 		return "outbox-recreated",
 			"was recreated, and nothing shows whether its rows are copies of sent ones; the connector does not " +
 				"send them, and may stop once the table is published",

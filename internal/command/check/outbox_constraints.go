@@ -5,12 +5,13 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
 )
 
 // checkConstraints reports the CHECK constraints that keep delivered rows from being marked.
 func (c *outboxes) checkConstraints(ctx context.Context, t *outbox.Table) error {
-	if t.After != outbox.AfterMark || t.Mark == "" {
+	if t.After != connector.AfterMark || t.Mark == "" {
 		return nil
 	}
 	obstacles, err := t.MarkObstacles(ctx, c.conn)

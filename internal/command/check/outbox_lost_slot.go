@@ -7,9 +7,10 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -86,12 +87,12 @@ func (c *outboxes) addUnreadable(rel *replication.Relation, role, grantee string
 // losesRowsEarly reports whether the application deletes rows so soon that a gap may have none from before it. Only
 // such an older row shows that no row of the gap was deleted.
 func (c *outboxes) losesRowsEarly(ctx context.Context, t *outbox.Table) (early bool, _ error) {
-	if t.After == outbox.AfterDelete {
+	if t.After == connector.AfterDelete {
 		state, err := gapstate.Of(c.stored)
 		return slices.Contains(state.Transient, t.String()), err
 	}
 	var hadDeletes bool
-	err := pertable.QueryTable(ctx, c.conn, `
+	err := postgres.QueryTable(ctx, c.conn, `
 SELECT EXISTS (
   SELECT FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r
    WHERE pg_catalog.pg_stat_get_tuples_deleted(relid) > 0)`, t.OID).Scan(&hadDeletes)

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/survey/guard"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/tables/guard"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -19,7 +19,7 @@ func (o Options) guardedOutboxes() (list []guard.Outbox) {
 			after := o.After.Of(name)
 			list = append(list, guard.Outbox{
 				Table: name, After: after, Mark: entry.Published.Column,
-				Reads: after != outbox.AfterKeep || o.Snapshot.ReadsOutbox(name),
+				Reads: after != connector.AfterKeep || o.Snapshot.ReadsOutbox(name),
 			})
 		}
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -44,7 +43,7 @@ func (c *outboxes) routeRows(ctx context.Context, rel *replication.Relation, t *
 	for _, values := range rows {
 		batch.Reset()
 		err := c.route(ctx, rowOf(rel, values), batch)
-		event, failed := errors.AsType[*waiting.WaitError](err)
+		event, failed := errors.AsType[*undelivered.WaitError](err)
 		if err != nil && !failed {
 			return err
 		}
@@ -60,7 +59,7 @@ func (c *outboxes) routeRows(ctx context.Context, rel *replication.Relation, t *
 	return nil
 }
 
-func (c *outboxes) addFailedEvent(event *waiting.WaitError, due bool) {
+func (c *outboxes) addFailedEvent(event *undelivered.WaitError, due bool) {
 	fix := "apply the remedy at the end of this message"
 	if event.Command != "" {
 		fix = event.Remedy

@@ -11,8 +11,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -36,7 +36,7 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		return
 	}
 	defer func() { _ = d.conn.Close(ctx) }() // nothing was written
-	if d.failed(pgsession.Set(ctx, d.conn, pgsession.Settings{"statement_timeout": "30s", "lock_timeout": "5s"})) {
+	if d.failed(postgres.Set(ctx, d.conn, postgres.Settings{"statement_timeout": "30s", "lock_timeout": "5s"})) {
 		return
 	}
 	d.facts, err = d.o.Start.Facts(ctx, d.conn, store)

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/wording"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	wire "github.com/walrelay/walrelay/router/schema"
 )
 

@@ -8,13 +8,13 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 )
 
 func TestTheRemedyInAnErrorBecomesTheFix(t *testing.T) {
 	var c outboxes
 	c.failed(connect.Hint(errors.New("no answer"), "check the port"))
-	c.addFailedEvent(&waiting.WaitError{FailedEvent: extras.FailedEvent{
+	c.addFailedEvent(&undelivered.WaitError{FailedEvent: extras.FailedEvent{
 		Detail: "too large; shorten it, or run: raise it", Why: "too large", Command: "raise it",
 		Remedy: "shorten it, or run: " + problem.Run("raise it"),
 	}}, true)

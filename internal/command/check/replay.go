@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/walrelay/walrelay/internal/base/units"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -19,7 +19,7 @@ func (d *database) checkReplay(ctx context.Context, wal replication.WALRetention
 	var rate *float64
 	if recent, known := anchor.RateSince(position, wal); known {
 		rate = &recent
-	} else if _, err := pgsession.Optional(ctx, d.conn, walRateSQL, nil, &rate); err != nil {
+	} else if _, err := postgres.Optional(ctx, d.conn, walRateSQL, nil, &rate); err != nil {
 		return fmt.Errorf("read the rate of WAL: %w", err)
 	}
 	if rate != nil {
@@ -28,7 +28,7 @@ func (d *database) checkReplay(ctx context.Context, wal replication.WALRetention
 		n, limitedBy := retention.Bytes(wal)
 		d.add("replay-reach", OK,
 			"replay reaches back at most %s (replay.retain-time) and %s of WAL (%s); the rate of WAL is not known yet",
-			units.Duration(retention.Time), units.Bytes(n), limitedBy)
+			wording.Duration(retention.Time), wording.Bytes(n), limitedBy)
 	}
 	bloat, err := anchor.ReadBloat(ctx, d.conn, d.o.Slot, position.At)
 	for _, p := range bloat.Problems() {

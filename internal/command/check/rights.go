@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -164,14 +164,14 @@ func (d *database) checkCatchUp(ctx context.Context) error {
 	if d.o.CatchUpReaders == 0 || db.InRecovery {
 		return nil
 	}
-	if allowed, err := catchup.MayCatchUp(ctx, d.conn); allowed || err != nil {
+	if allowed, err := pastwal.MayCatchUp(ctx, d.conn); allowed || err != nil {
 		return err
 	}
 	role := replication.SQLName(db.Role.Name)
 	f := d.add("catch-up-slow", Warning,
 		"a backlog is read more slowly, because role %s may not set temp_file_limit", db.Role.Name)
 	// The script leaves this to the reader, because it also limits an application that shares the role.
-	remedy := problem.Run("ALTER ROLE " + role + " SET temp_file_limit = '" + catchup.FileLimit() + "'")
+	remedy := problem.Run("ALTER ROLE " + role + " SET temp_file_limit = '" + pastwal.FileLimit() + "'")
 	if db.Version >= 150000 {
 		grant := "GRANT SET ON PARAMETER temp_file_limit TO " + replication.SQLName(db.Role.Grantee)
 		remedy, f.scripted, f.purpose = problem.Run(grant)+", or "+remedy, true, purposeCatchUp

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/wrap"
+	"github.com/walrelay/walrelay/internal/base/wording"
 )
 
 const sqlUsage = `-- Run it in the source database with psql -v ON_ERROR_STOP=1, ` +
@@ -27,9 +27,9 @@ func (r Report) layout() layout {
 // statement formats one of walrelay's own statements.
 func (l layout) statement(sql string) string {
 	if l.wrapped {
-		return wrap.WrapSQL(sql) + ";\n"
+		return wording.WrapSQL(sql) + ";\n"
 	}
-	return wrap.OneLine(sql) + ";\n"
+	return wording.OneLine(sql) + ";\n"
 }
 
 // fix formats Finding.Fix. It wraps only DO blocks, because another statement may contain a user's row filter.
@@ -88,7 +88,7 @@ func (r Report) SQLScript() string {
 		script += "\n" + unlocked
 	}
 	script += locking
-	rule := "\n-- " + strings.Repeat("=", wrap.LineWidth-len("-- ")) + "\n"
+	rule := "\n-- " + strings.Repeat("=", wording.LineWidth-len("-- ")) + "\n"
 	for _, f := range ways {
 		script += rule + sqlComment(f.Message) + f.Fix + ";\n"
 	}
@@ -100,7 +100,7 @@ func (r Report) SQLScript() string {
 }
 
 func sqlComment(text string) string {
-	return prefixLines("-- ", wrap.Wrap(text, wrap.LineWidth-len("-- ")))
+	return prefixLines("-- ", wording.Wrap(text, wording.LineWidth-len("-- ")))
 }
 
 // sqlLiteral quotes a statement. It omits the E of an escape string that has no escapes, for the reader's sake.

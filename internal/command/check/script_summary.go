@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
 
 // Values of Finding.purpose. Each continues "This script".

@@ -7,7 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
 
 // This file writes the part of the SQL script that concerns single tables. Each table has a CALL of its own, and so a

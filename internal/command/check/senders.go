@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox/ownership"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -9,10 +9,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/survey/identity"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -132,7 +130,7 @@ func (s *section) addFailingWrites(p survey.Preview) {
 
 // addIdentity leaves a change to the script if the connector may not make it. The finding must follow those that
 // publish tables: only on a published table does the trial show whether the application's writes keep working.
-func (s *section) addIdentity(c identity.IdentityChange) {
+func (s *section) addIdentity(c survey.IdentityChange) {
 	if c.Obstacle == "" {
 		f := s.add("identity-will-change", Warning, "walrelay run applies source.replica-identity with: %s", c.SQL)
 		f.subject, f.kind = c.Table, c.Clause
@@ -155,16 +153,16 @@ const (
 
 // sampleRows measures the largest rows. Only a table with TOAST data can have a large one.
 func (d *database) sampleRows(ctx context.Context) error {
-	if err := pgsession.Set(ctx, d.conn, pgsession.Settings{"statement_timeout": "3s"}); err != nil {
+	if err := postgres.Set(ctx, d.conn, postgres.Settings{"statement_timeout": "3s"}); err != nil {
 		return fmt.Errorf("sample row sizes: %w", err)
 	}
-	defer pertable.ReadTogether(d.conn, replication.OIDs(d.preview.Tables))()
+	defer postgres.ReadTogether(d.conn, replication.OIDs(d.preview.Tables))()
 	d.rowSizes = map[uint32]int{}
 	var skipped []string
 	deadline := time.Now().Add(sampleTime)
 	for i, t := range d.preview.Tables {
 		d.o.OnProgress("sampling row sizes", i, len(d.preview.Tables))
-		if time.Now().After(deadline) || pgsession.Do(ctx, d.conn, func() error { return d.sampleTable(ctx, t) }) != nil {
+		if time.Now().After(deadline) || postgres.Do(ctx, d.conn, func() error { return d.sampleTable(ctx, t) }) != nil {
 			skipped = append(skipped, t.String())
 		}
 	}
@@ -176,7 +174,7 @@ func (d *database) sampleRows(ctx context.Context) error {
 
 func (d *database) sampleTable(ctx context.Context, t replication.Table) error {
 	var columns, stored, sent []string
-	err := pertable.QueryTable(ctx, d.conn, `
+	err := postgres.QueryTable(ctx, d.conn, `
 SELECT array_agg(a.attname::text) FROM pg_catalog.pg_class c JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid
  WHERE c.oid = $1 AND a.attlen = -1 AND NOT a.attisdropped
    AND has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(c.relnamespace, 'USAGE')

@@ -17,9 +17,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -257,8 +256,8 @@ func (t topic) String() string {
 }
 
 // aclFor returns the ACL that should cover a topic.
-func (k *cluster) aclFor(name string, operations ...string) rights.ACLNeed {
-	n := rights.ACLNeed{Name: name, Operations: operations}
+func (k *cluster) aclFor(name string, operations ...string) kafka.ACLNeed {
+	n := kafka.ACLNeed{Name: name, Operations: operations}
 	if prefix, probe := strings.CutSuffix(name, probeSuffix); probe {
 		n.Prefix = prefix
 	} else if own := k.o.Survey.Router.Prefix + "."; strings.HasPrefix(name, own) {

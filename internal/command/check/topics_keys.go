@@ -5,7 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
 
 // checkKeys finds the tables that have no key, although their compacted topic needs one.

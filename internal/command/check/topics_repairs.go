@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/rights"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
 
 // This file checks what a repair needs of a table's topic: the right to read it, and all of its keys.
@@ -54,7 +54,7 @@ func (k *cluster) reportUnreadable(names []string, shared map[string]bool) {
 		f := k.add("table-topics-unreadable", Warning,
 			"without the ACL Read, %s, and recover refuses to work; these topics may not be read: %s",
 			effect, list(byResource[resource]))
-		k.allow(f, k.aclFor(byResource[resource][0], rights.OpRead))
+		k.allow(f, k.aclFor(byResource[resource][0], kafka.OpRead))
 	}
 }
 

@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/detect/membership"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/membership"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -124,7 +124,7 @@ func (t *trial) compareRows(ctx context.Context, m *Migration, before, after sch
 	if _, err := t.conn.Exec(ctx, "ROLLBACK"); err != nil {
 		return nil, err
 	}
-	if _, err := old.Exec(ctx, fmt.Sprintf(idleSQL, pgsession.AbandonedAfter.Milliseconds())); err != nil {
+	if _, err := old.Exec(ctx, fmt.Sprintf(idleSQL, postgres.AbandonedAfter.Milliseconds())); err != nil {
 		return nil, err
 	}
 	diffs := map[uint32]rowDiff{}

@@ -17,7 +17,6 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -167,7 +166,7 @@ func (r *watchRound) checkLostSlots(ctx context.Context) (Report, error) {
 	}
 	var oids []uint32
 	for _, name := range slices.Sorted(maps.Keys(cp.Members)) {
-		if m := cp.Members[name]; m.Outbox && memberstate.IsCaptured(m) {
+		if m := cp.Members[name]; m.Outbox && checkpoint.IsCaptured(m) {
 			oids = append(oids, m.OID)
 		}
 	}
@@ -224,7 +223,7 @@ func (r *watchRound) describe(ctx context.Context, names []string) (map[string]t
 func (k *cluster) checkDurability(topics map[string]topic, cp checkpoint.Checkpoint) {
 	keyed := map[string]bool{}
 	for _, m := range cp.Members {
-		if len(m.Key)+len(m.Implied) > 0 && memberstate.IsCaptured(m) {
+		if len(m.Key)+len(m.Implied) > 0 && checkpoint.IsCaptured(m) {
 			keyed[m.Topic.Name] = true
 		}
 	}

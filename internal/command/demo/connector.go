@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 // stopTimeout is how long the connector may take to exit after SIGTERM before it is killed. Its own stop-timeout is
@@ -32,7 +32,7 @@ type connector struct {
 
 // instance is one run of the connector.
 type instance struct {
-	*child.Child
+	*pgserver.Child
 	killed bool // by us, guarded by connector.mu
 }
 
@@ -94,7 +94,7 @@ func (c *connector) killed() int {
 func (c *connector) start() (*instance, error) {
 	cmd := exec.Command(c.command[0], c.command[1:]...)
 	cmd.Stdout, cmd.Stderr = c.log, c.log
-	p, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	p, err := pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		return nil, fmt.Errorf("start the connector: %w", err)
 	}

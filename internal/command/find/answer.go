@@ -11,9 +11,9 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/units"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/command/tail"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
 
 // Result is the answer in one word. Scripts rely on the values.
@@ -156,7 +156,7 @@ func (s Searched) text() string {
 	if s.Of == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("%s of %d of %d partitions", units.Bytes(s.Bytes), s.Partitions, s.Of)
+	text := fmt.Sprintf("%s of %d of %d partitions", wording.Bytes(s.Bytes), s.Partitions, s.Of)
 	switch {
 	case s.Complete:
 		return text + ", which is all that Kafka has"

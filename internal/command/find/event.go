@@ -13,18 +13,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/connector/ownership"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
+	"github.com/walrelay/walrelay/internal/outbox/ownership"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/verify"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -124,7 +124,7 @@ func (t *eventTarget) query(ctx context.Context) (q rowQuery, err error) {
 	if t.id, err = t.canonical(ctx, t.rel.Columns[i], t.id); err != nil {
 		return q, err
 	}
-	condition, err := pgsession.Get(ctx, t.conn, func() (func([]string) string, error) {
+	condition, err := postgres.Get(ctx, t.conn, func() (func([]string) string, error) {
 		return snapshot.KeyCondition(ctx, t.conn, t.rel.OID, []string{t.form.IDColumn()})
 	})
 	if err != nil {
@@ -261,7 +261,7 @@ func (t *eventTarget) isForeign(r *kgo.Record) bool {
 	if t.check != nil {
 		return !t.check.Owns(r)
 	}
-	source := fold.Header(r, sharing.SharingHeader)
+	source := fold.Header(r, extras.SharingHeader)
 	return source != nil && string(source) != t.o.Router.Name+"."+t.outbox
 }
 

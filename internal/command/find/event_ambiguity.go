@@ -10,14 +10,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/command/tail"
-	"github.com/walrelay/walrelay/internal/connector/ownership"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/outbox/ownership"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -37,7 +37,7 @@ func (t *eventTarget) whyAmbiguous(ctx context.Context, r *kgo.Record) (string, 
 	if repeats, err := t.mayRepeatIDs(ctx); err != nil || repeats {
 		return "no unique index or default keeps the ids of " + t.outbox + " distinct", err
 	}
-	if fold.Header(r, sharing.SharingHeader) != nil { // it names this outbox; see isForeign
+	if fold.Header(r, extras.SharingHeader) != nil { // it names this outbox; see isForeign
 		return "", nil
 	}
 	if entry := t.otherEntry(r.Topic); entry != "" {
@@ -87,7 +87,7 @@ func (t *eventTarget) mayRepeatIDs(ctx context.Context) (repeats bool, err error
 	if t.rel == nil || t.form.IDColumn() == "" {
 		return false, nil
 	}
-	err = pgsession.Do(ctx, t.conn, func() error {
+	err = postgres.Do(ctx, t.conn, func() error {
 		return t.conn.QueryRow(ctx, `
 SELECT NOT a.atthasdef AND a.attidentity = '' AND NOT EXISTS (
          SELECT FROM pg_catalog.pg_index i

@@ -14,9 +14,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/base/units"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/tables/verify"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -142,7 +142,7 @@ func (l *look) gap(seen string) outcome {
 	}
 	switch {
 	case len(l.records.unread)+len(l.letters.unread) > 0:
-		return outcome{Unknown, seen + ", but the search has ended at its limit of " + units.Bytes(l.budget.limit),
+		return outcome{Unknown, seen + ", but the search has ended at its limit of " + wording.Bytes(l.budget.limit),
 			"repeat this command with a larger --max-read"}
 	case l.records.tooOld, l.letters.tooOld:
 		return outcome{Unknown, seen + ", but older records were not read", "repeat this command without --since"}

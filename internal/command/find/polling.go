@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/routing"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // findPolled is for source.mode: polling, which stores no position. So only a row's mark shows that it is on its way,
@@ -17,7 +17,7 @@ func (f *finder) findPolled(ctx context.Context) (_ outcome, err error) {
 	if f.conn, err = f.o.Connect(ctx); err != nil {
 		return outcome{}, err
 	}
-	defer func() { _ = pgsession.Close(context.WithoutCancel(ctx), f.conn) }() // it has only read
+	defer func() { _ = postgres.Close(context.WithoutCancel(ctx), f.conn) }() // it has only read
 	if f.kafka, err = f.o.OpenKafka(ctx); err != nil {
 		return outcome{}, err
 	}
@@ -25,14 +25,14 @@ func (f *finder) findPolled(ctx context.Context) (_ outcome, err error) {
 	var rel *replication.Relation
 	var table outbox.Table
 	var out outcome
-	err = pgsession.Do(ctx, f.conn, func() (err error) {
+	err = postgres.Do(ctx, f.conn, func() (err error) {
 		if rel, err = f.describePolled(ctx); err != nil {
 			return err
 		}
 		if f.router.OutboxEntry(rel) == nil {
 			out, err = f.notSelected(ctx, []uint32{rel.OID}, "polling sends only outboxes, and "+f.answer.Table+" has no entry")
 		} else {
-			table, err = outbox.ReadTable(ctx, f.conn, f.router, rel, outbox.AfterKeep)
+			table, err = outbox.ReadTable(ctx, f.conn, f.router, rel, connector.AfterKeep)
 		}
 		return err
 	})
@@ -60,14 +60,14 @@ func (f *finder) describePolled(ctx context.Context) (*replication.Relation, err
 	if err != nil || described[oid] == nil {
 		return nil, cmp.Or(err, errConcurrentDrop)
 	}
-	in := routing.RouterInput{Options: f.o.Router, Topics: f.kafka.Topics, Lookup: lookup.New(ctx, f.conn)}
+	in := connector.RouterInput{Options: f.o.Router, Topics: f.kafka.Topics, Lookup: lookup.New(ctx, f.conn)}
 	in.Options.Database = f.conn.Config().Database
 	if f.o.EventsWait { // only then does a poller store which column had which role before a migration
 		if in.Checkpoint.Bindings, err = f.kafka.Store.LoadMappings(ctx); err != nil {
 			return nil, err
 		}
 	}
-	f.router, err = routing.NewStaticRouter(in, described[oid])
+	f.router, err = connector.NewStaticRouter(in, described[oid])
 	return described[oid], err
 }
 

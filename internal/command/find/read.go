@@ -13,8 +13,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/internal/tables/verify"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -44,7 +44,7 @@ func (f *finder) readRows(ctx context.Context, q rowQuery, test string) (rowsRea
 	if err != nil {
 		return rowsRead{}, err
 	}
-	tx, err := pgsession.Begin(ctx, f.conn)
+	tx, err := postgres.Begin(ctx, f.conn)
 	if err != nil {
 		return rowsRead{}, fmt.Errorf("begin: %w", err)
 	}
@@ -71,7 +71,7 @@ func (f *finder) readRows(ctx context.Context, q rowQuery, test string) (rowsRea
 // fromItem names a table with its partitions, but without its INHERITS children, which are tables of their own.
 func (f *finder) fromItem(ctx context.Context, rel *replication.Relation) (string, error) {
 	var only string
-	err := pgsession.Do(ctx, f.conn, func() error {
+	err := postgres.Do(ctx, f.conn, func() error {
 		return f.conn.QueryRow(ctx, `SELECT CASE relkind WHEN 'p' THEN '' ELSE 'ONLY ' END FROM pg_catalog.pg_class
  WHERE oid = $1`, rel.OID).Scan(&only)
 	})
@@ -170,7 +170,7 @@ func (f *finder) filterOf(ctx context.Context, t snapshot.Table) (string, error)
 func (f *finder) canonical(ctx context.Context, c replication.Column, value string) (string, error) {
 	var typeName string
 	var result *pgconn.Result
-	err := pgsession.Do(ctx, f.conn, func() error {
+	err := postgres.Do(ctx, f.conn, func() error {
 		err := f.conn.QueryRow(ctx, "SELECT pg_catalog.format_type($1, $2)", c.TypeOID, c.TypeMod).Scan(&typeName)
 		if err != nil {
 			return err

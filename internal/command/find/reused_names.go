@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // alteredSQL lists the columns that were added, altered or dropped after CREATE TABLE, which wrote the row of tableoid.
@@ -31,7 +31,7 @@ func (t *rowTarget) distrustReusedNames(ctx context.Context) error {
 	if firstHidden < 0 && !hasHiddenColumns(t.cp.Bindings, t.rel.OID) {
 		return nil
 	}
-	err := pgsession.Do(ctx, t.conn, func() error { return t.conn.QueryRow(ctx, alteredSQL, t.rel.OID).Scan(&altered) })
+	err := postgres.Do(ctx, t.conn, func() error { return t.conn.QueryRow(ctx, alteredSQL, t.rel.OID).Scan(&altered) })
 	if err != nil {
 		return fmt.Errorf("read the columns of %s: %w", t.table, err)
 	}

@@ -5,10 +5,10 @@ import (
 	"context"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/verify"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/internal/tables/verify"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // judge decides the outcome for a key, once the answer has its records and dead letters.
@@ -69,7 +69,7 @@ func (t *rowTarget) endsInLetter() bool {
 }
 
 func (t *rowTarget) repair() string {
-	return "send what the topic lacks with: " + problem.Run(plan.VerifyCommand(t.table)+" --repair")
+	return "send what the topic lacks with: " + problem.Run(snapshot.VerifyCommand(t.table)+" --repair")
 }
 
 // explain turns a verdict into an outcome. Unless that is Delivered, it holds only for a complete search.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -77,7 +77,7 @@ var (
 // setAside returns an outcome if the checkpoint says that a table is not captured for now.
 func (f *finder) setAside(table string) outcome {
 	m := f.cp.Members[table]
-	if memberstate.IsCaptured(m) {
+	if checkpoint.IsCaptured(m) {
 		return outcome{}
 	}
 	return outcome{Waiting, table + " is set aside, so its changes are not sent" + f.warnings(table), seeCheck}

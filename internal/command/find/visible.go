@@ -8,8 +8,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/command/tail"
-	"github.com/walrelay/walrelay/internal/fold"
-	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/tables/verify"
 )
 
 // visible decides what is shown of a table's records. One may be older than the rule that hides a column, and have

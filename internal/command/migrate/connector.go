@@ -10,7 +10,7 @@ import (
 
 	"github.com/magiconair/properties"
 
-	"github.com/walrelay/walrelay/internal/base/textfile"
+	"github.com/walrelay/walrelay/internal/config"
 )
 
 // Connector holds the options of a Debezium connector. Both values and names can contain secrets.
@@ -137,7 +137,7 @@ func (c Connector) Resolve(env func(string) (string, bool)) (failed error) {
 
 // readReference returns the value of a key in a properties file or in a directory, or "" if this machine lacks it.
 func readReference(provider, path, key string) (string, error) {
-	text, err := textfile.ReadTextFile(path, textfile.Medium)
+	text, err := config.ReadTextFile(path, config.Medium)
 	if err == nil {
 		all, err := parseProperties(string(text))
 		if err != nil {
@@ -146,9 +146,9 @@ func readReference(provider, path, key string) (string, error) {
 		return all[key], nil
 	}
 	if strings.HasPrefix(provider, "dir") {
-		text, err = textfile.ReadTextFile(path+"/"+key, textfile.SmallFile)
+		text, err = config.ReadTextFile(path+"/"+key, config.SmallFile)
 	}
-	if errors.Is(err, textfile.ErrNotUTF8) {
+	if errors.Is(err, config.ErrNotUTF8) {
 		return "", err
 	}
 	return string(text), nil

@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/walrelay/walrelay/internal/base/textfile"
+	"github.com/walrelay/walrelay/internal/config"
 )
 
 // parseAnyForm returns the options as Kafka Connect would have them.
@@ -35,7 +35,7 @@ func parseAnyForm(text string) (Connector, error) {
 
 // parseStrimzi reads the PostgreSQL connector among the resources of a file, in YAML or JSON.
 func parseStrimzi(text string) (Connector, error) {
-	if err := textfile.CheckYAML([]byte(text)); err != nil {
+	if err := config.CheckYAML([]byte(text)); err != nil {
 		return nil, fmt.Errorf("%w; save the KafkaConnector in a file of its own", err)
 	}
 	var found []Connector

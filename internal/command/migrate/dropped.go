@@ -3,8 +3,8 @@ package migrate
 import (
 	"context"
 
-	"github.com/walrelay/walrelay/internal/tablestate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -25,7 +25,7 @@ func (s *session) refuseDropped(ctx context.Context) error {
 	lostChanges, captured := map[uint32]bool{}, map[uint32]bool{} // under any name
 	for _, m := range s.cp.Members {
 		lostChanges[m.OID] = lostChanges[m.OID] || tablestate.Dropped(m)
-		captured[m.OID] = captured[m.OID] || memberstate.IsCaptured(m)
+		captured[m.OID] = captured[m.OID] || checkpoint.IsCaptured(m)
 	}
 	var dropped []string
 	for _, t := range tables {

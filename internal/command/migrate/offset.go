@@ -8,7 +8,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -117,7 +116,7 @@ func (w wal) findChange(ctx context.Context, o Offset, l *location) (found bool,
 	if o.Type == "MESSAGE" {
 		left = 1 // messages are not counted, and can share their LSN with the next row
 	}
-	var cursor, previous cut.CutCursor
+	var cursor, previous replication.CutCursor
 	for {
 		ev, err := w.read(ctx)
 		if ev == nil ||
@@ -125,7 +124,7 @@ func (w wal) findChange(ctx context.Context, o Offset, l *location) (found bool,
 			return false, err
 		}
 		if ev.Kind == replication.KindBegin {
-			cursor = cut.NewCutCursor(ev.Txn, checkpoint.Position{})
+			cursor = replication.NewCutCursor(ev.Txn, checkpoint.Position{})
 		}
 		c := ev.Change
 		if ev.Kind != replication.KindChange || c.Txn == nil || uint32(c.Txn.XID) != uint32(o.XID) {
@@ -182,7 +181,7 @@ func after(txn *replication.Transaction) checkpoint.Position {
 
 // inside returns the position after the changes that a cursor has seen. Its LSN is the start of the commit record,
 // because non-transactional messages before that have been sent too.
-func inside(txn *replication.Transaction, seen cut.CutCursor) checkpoint.Position {
+func inside(txn *replication.Transaction, seen replication.CutCursor) checkpoint.Position {
 	if seen.Changes() == 0 {
 		return checkpoint.Beginning(txn.CommitLSN)
 	}

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/walrelay/walrelay/internal/base/textfile"
+	"github.com/walrelay/walrelay/internal/config"
 )
 
 // A standalone worker's offsets file is a HashMap<byte[], byte[]> in Java's serialization format.
@@ -28,17 +28,17 @@ const (
 
 // loadFile reads a standalone worker's file, or a saved response of the REST API.
 func (s Offsets) loadFile(path string) (map[string]entry, error) {
-	data, err := textfile.ReadRawFile(path, textfile.LargeFile)
+	data, err := config.ReadRawFile(path, config.LargeFile)
 	if err != nil {
 		return nil, err
 	}
 	var all restOffsets
-	notJSON := json.Unmarshal(textfile.DecodeText(data), &all)
+	notJSON := json.Unmarshal(config.DecodeText(data), &all)
 	if notJSON == nil {
 		return s.restEntries(all, func(_ context.Context, body []byte) error { return replaceFile(path, body) }), nil
 	}
 	arrays, ok := javaArrays(data)
-	if !ok && bytes.Contains(textfile.DecodeText(data), []byte(`"offsets"`)) {
+	if !ok && bytes.Contains(config.DecodeText(data), []byte(`"offsets"`)) {
 		return nil, fmt.Errorf("%s is not valid JSON: %w; save the response to GET /connectors/NAME/offsets as it is",
 			path, notJSON)
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // This file translates the options that act on the database or add metadata: signals, snapshot statements, replica
@@ -64,7 +64,7 @@ func (t *translator) snapshotStatements() {
 		table, captured := tables.find(name)
 		_, outbox := outboxes.find(name)
 		t.used[option] = captured || outbox
-		condition, ok := sqlcond.ConditionOfSelect(statement, table.Schema, table.Name)
+		condition, ok := postgres.ConditionOfSelect(statement, table.Schema, table.Name)
 		switch {
 		case !captured && !outbox:
 		case statement == "":

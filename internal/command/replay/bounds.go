@@ -9,13 +9,12 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
 // NewID returns a unique replay id that is valid in a topic name. It begins with the connector's name and a dot, so
@@ -74,7 +73,7 @@ func (s *session) resolveRange(ctx context.Context) error {
 // it returns Report.CurrentRows.
 func (s *session) checkRepairs() (command string, _ error) {
 	r := s.o.Range
-	tables := slices.DeleteFunc(memberstate.UndoneReads(s.Live.Members, max(s.from, r.From)), s.tables.omits)
+	tables := slices.DeleteFunc(checkpoint.UndoneReads(s.Live.Members, max(s.from, r.From)), s.tables.omits)
 	if len(tables) == 0 {
 		return "", nil
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
@@ -49,9 +48,9 @@ func Clean(ctx context.Context, o Options, confirm func(Cleanup) error) (Cleanup
 	if err != nil {
 		return c, err
 	}
-	var needs []rights.ACLNeed
+	var needs []kafka.ACLNeed
 	for _, topic := range c.Deleted {
-		needs = append(needs, need(topic, o.ID, []string{rights.OpDelete}))
+		needs = append(needs, need(topic, o.ID, []string{kafka.OpDelete}))
 	}
 	principal := o.principal(k.Client)
 	missing, err := principal.Missing(ctx, needs...)

@@ -9,9 +9,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/connector/catchup"
-	"github.com/walrelay/walrelay/internal/connector/cut"
-	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -29,7 +28,7 @@ type loop struct {
 	pos         checkpoint.Position // after everything appended
 	base        checkpoint.Checkpoint
 	inRange     bool // the open source transaction is in the range, and not delivered
-	cursor      cut.CutCursor
+	cursor      replication.CutCursor
 	reports     connect.LogLimiter
 	ended       bool
 	interrupted bool // the stream has ended early, and another must continue at pos
@@ -71,7 +70,7 @@ func (l *loop) run(ctx context.Context, fill func(context.Context) error) error 
 func (l *loop) stream(ctx context.Context) error {
 	for !l.ended && l.s.to > l.pos.LSN {
 		ev, err := l.s.stream.Next(ctx)
-		if errors.Is(err, catchup.ErrPassEnded) {
+		if errors.Is(err, pastwal.ErrPassEnded) {
 			if _, open := l.s.stream.Txn(); open && l.inRange && l.cursor.Changes() > 0 {
 				l.advanceToTail() // these changes are counted already, so the next stream must skip them
 			}
@@ -115,7 +114,7 @@ func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 			return err
 		}
 		l.inRange = !l.pos.HasTransaction(ev.Txn.CommitLSN)
-		l.cursor = cut.NewCutCursor(ev.Txn, l.pos)
+		l.cursor = replication.NewCutCursor(ev.Txn, l.pos)
 	case replication.KindChange:
 		return l.change(ctx, ev.Change)
 	case replication.KindCommit:
@@ -157,7 +156,7 @@ func (l *loop) awaitStandby(ctx context.Context, xid checkpoint.XID) error {
 			return err
 		}
 		if warnings == nil {
-			warnings = &connect.LogLimiter{Interval: phase.WaitRepeat}
+			warnings = &connect.LogLimiter{Interval: connector.WaitRepeat}
 			warnings.Allow(now) // most waits take a millisecond
 		} else if warnings.Allow(now) {
 			l.s.o.Logger.Warn().Uint64("xid", uint64(xid)).Msg(logmsg.StandbyWaits)

@@ -11,8 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
-	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/tables/verify"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -28,7 +27,7 @@ type OutboxOptions struct {
 	// Topics, if not empty, limits a replay in place to the rows of these topics.
 	Topics []string
 	// WaitingEvent is that of verify.Options.
-	WaitingEvent func(context.Context) *waiting.WaitingEvent
+	WaitingEvent func(context.Context) *undelivered.WaitingEvent
 	// Confirm is called before a replay in place changes anything. An error cancels the replay.
 	Confirm func() error
 	// OnProgress is called now and then with a step, and how many rows or records it has handled. total may be 0.

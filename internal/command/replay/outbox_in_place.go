@@ -10,14 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -68,7 +67,7 @@ func (s *outboxSession) fillLiveTopics(ctx context.Context) (err error) {
 func (s *outboxSession) refuseOtherSender() error {
 	name, oid := s.options.Table, s.reader.table.OID
 	m := s.Live.Members[name]
-	if !m.Outbox || m.OID != oid || !memberstate.IsCaptured(m) {
+	if !m.Outbox || m.OID != oid || !checkpoint.IsCaptured(m) {
 		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("the connector does not stream %s as an outbox, and may send its rows once it does", name),
 			Risk: riskOfDoubles,
@@ -79,7 +78,7 @@ func (s *outboxSession) refuseOtherSender() error {
 	if m.Backlog || isUnfinished {
 		return undelivered.ErrBeingRead
 	}
-	audit, err := auditstate.ParseAuditState(m.Audit)
+	audit, err := tablestate.ParseAuditState(m.Audit)
 	if err != nil || !audit.Requested {
 		return err
 	}

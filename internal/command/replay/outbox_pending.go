@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -23,7 +24,7 @@ type pendingRows struct {
 // they are, as the connector leaves them.
 func (s *outboxSession) watchPending(ctx context.Context) (*pendingRows, error) {
 	p, t := &pendingRows{keys: newRowSpool()}, s.reader.table
-	if t.After == outbox.AfterKeep || s.o.DryRun || s.Live.After == nil {
+	if t.After == connector.AfterKeep || s.o.DryRun || s.Live.After == nil {
 		return p, nil
 	}
 	stored, marks := s.Live.After.Tables[t.OID]

@@ -15,8 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -49,12 +48,12 @@ func openRows(ctx context.Context, o *OutboxOptions, f *undelivered.Finder, rows
 		return nil, err
 	}
 	// The condition may call any function.
-	readOnly := pgsession.Settings{"default_transaction_read_only": "on", "row_security": "off"}
-	if err := pgsession.Set(ctx, r.conn, readOnly); err != nil {
+	readOnly := postgres.Settings{"default_transaction_read_only": "on", "row_security": "off"}
+	if err := postgres.Set(ctx, r.conn, readOnly); err != nil {
 		return nil, fmt.Errorf("make the session read-only: %w", err)
 	}
 	if o.Where != "" {
-		fault, err := sqlcond.CheckCondition(ctx, r.conn, rel.Schema, rel.Name, o.Where)
+		fault, err := postgres.CheckCondition(ctx, r.conn, rel.Schema, rel.Name, o.Where)
 		if err != nil {
 			return nil, err
 		}

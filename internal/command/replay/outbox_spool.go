@@ -3,7 +3,7 @@ package replay
 import (
 	"os"
 
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -10,21 +10,18 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/connector/syncrep"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/routing"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/routing/registry"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lineage"
+	"github.com/walrelay/walrelay/router/lookup"
+	"github.com/walrelay/walrelay/router/registry"
 )
 
 // Options configures a replay.
@@ -81,7 +78,7 @@ type session struct {
 	pastwal.Reader
 	o         Options
 	catalog   *kafka.Topics
-	principal rights.Principal
+	principal kafka.Principal
 	hold      *replication.Stream
 	base      context.Context
 
@@ -92,7 +89,7 @@ type session struct {
 	producer *kafka.Producer
 	stream   *replication.Stream
 	standbys *syncrep.Gate // set with stream
-	catchUp  *catchup.CatchUp
+	catchUp  *pastwal.CatchUp
 	tables   tableFilter
 	report   Report
 	counts   counts
@@ -103,7 +100,7 @@ type session struct {
 func Run(ctx context.Context, o Options) (Report, error) {
 	s := &session{o: o, base: context.WithoutCancel(ctx)}
 	s.Spec, s.Chosen = &s.o.Spec, o.Tables
-	s.catchUp = catchup.NewCatchUp(o.CatchUpReaders, o.Logger)
+	s.catchUp = pastwal.NewCatchUp(o.CatchUpReaders, o.Logger)
 	defer s.close()
 	report, err := s.run(ctx)
 	if err != nil && s.stored && !checkpoint.IsRefusal(err) {
@@ -332,7 +329,7 @@ func (s *session) fence(
 func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	o := s.StreamOptions(at)
 	o.Slot = s.Source
-	o.Backlog = s.catchUp.Backlog(catchup.Source{
+	o.Backlog = s.catchUp.Backlog(pastwal.Source{
 		Stream: s.hold, Config: s.o.WalsenderConfig, Server: s.Conn,
 		Slot: o.Slot, Publications: o.Publications, Until: s.to,
 	})
@@ -348,9 +345,9 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	if _, err := lookup.Bind(ctx, s.Conn, &ro, bindings, 0); err != nil {
 		return err
 	}
-	in := routing.RouterInput{Options: ro, Topics: s.catalog, Lookup: s.Lookup, Checkpoint: s.Live}
+	in := connector.RouterInput{Options: ro, Topics: s.catalog, Lookup: s.Lookup, Checkpoint: s.Live}
 	in.Lineage = lineage.New(s.o.Lineage(), s.Live)
-	r, err := routing.NewRouter(ctx, in, &routing.RouterStream{Source: s.stream, Logger: s.o.Logger})
+	r, err := connector.NewRouter(ctx, in, &connector.RouterStream{Source: s.stream, Logger: s.o.Logger})
 	if err != nil {
 		return err
 	}
@@ -373,7 +370,7 @@ func (s *session) ensureTopic(ctx context.Context, name string, c *replication.C
 		return refuseLive("topic " + name)
 	}
 	spec, ofTable := s.o.Topics, false
-	switch entry := routing.OutboxOf(s.router, s.o.Router, c); {
+	switch entry := connector.OutboxOf(s.router, s.o.Router, c); {
 	case name == s.o.Router.DeadLetterTopic, name == s.o.Router.MessageTopic:
 		spec = spec.Uncompacted()
 	case entry != nil:

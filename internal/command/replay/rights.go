@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
@@ -22,27 +21,27 @@ func DefaultPrefix(id string) string { return "replay." + id }
 
 // DefaultNeeds returns the ACLs with which the connector's replays under the default prefix can be run, read and
 // cleaned up.
-func DefaultNeeds(live connector.Spec) []rights.ACLNeed {
+func DefaultNeeds(live connector.Spec) []kafka.ACLNeed {
 	id := NewID(live.Router.Name, time.Now())
 	topic, transactional := CheckpointTopic(live.Checkpoint.Topic, id), TransactionalID(live.Producer.TransactionalID, id)
-	records := need(DefaultPrefix(id), id, append(producing(live.Topics.Create), rights.OpRead, rights.OpDelete))
-	return append(ownNeeds(topic, transactional, id, rights.OpDelete), records)
+	records := need(DefaultPrefix(id), id, append(producing(live.Topics.Create), kafka.OpRead, kafka.OpDelete))
+	return append(ownNeeds(topic, transactional, id, kafka.OpDelete), records)
 }
 
 // ownNeeds returns the ACLs for a replay's checkpoint topic and transactional id. more are operations on the topic.
-func ownNeeds(topic, transactionalID, id string, more ...string) []rights.ACLNeed {
-	return []rights.ACLNeed{{
+func ownNeeds(topic, transactionalID, id string, more ...string) []kafka.ACLNeed {
+	return []kafka.ACLNeed{{
 		Name: topic, Prefix: strings.TrimSuffix(topic, id),
-		Operations: slices.Concat(producing(true), []string{rights.OpRead}, more),
+		Operations: slices.Concat(producing(true), []string{kafka.OpRead}, more),
 	}, {
 		Name: transactionalID, Prefix: strings.TrimSuffix(transactionalID, id), TransactionalID: true,
-		Operations: []string{rights.OpWrite, rights.OpDescribe},
+		Operations: []string{kafka.OpWrite, kafka.OpDescribe},
 	}}
 }
 
 // need returns an ACL for a topic that also covers the connector's other replays, if the id names the connector.
-func need(name, id string, operations []string) rights.ACLNeed {
-	n := rights.ACLNeed{Name: name, Operations: operations}
+func need(name, id string, operations []string) kafka.ACLNeed {
+	n := kafka.ACLNeed{Name: name, Operations: operations}
 	if before, _, found := strings.Cut(name, id); found {
 		n.Prefix = before + id
 		if owner, _, named := strings.Cut(id, "."); named {
@@ -53,19 +52,19 @@ func need(name, id string, operations []string) rights.ACLNeed {
 }
 
 func producing(create bool) []string {
-	operations := []string{rights.OpWrite, rights.OpDescribe, rights.OpDescribeConfigs}
+	operations := []string{kafka.OpWrite, kafka.OpDescribe, kafka.OpDescribeConfigs}
 	if create {
-		return append(operations, rights.OpCreate)
+		return append(operations, kafka.OpCreate)
 	}
 	return operations
 }
 
-func (o *Options) principal(cl *kafka.Client) rights.Principal {
-	return rights.Principal{Client: cl, Brokers: o.Kafka.Brokers, User: o.KafkaUser, CheckpointTopic: o.Checkpoint.Topic}
+func (o *Options) principal(cl *kafka.Client) kafka.Principal {
+	return kafka.Principal{Client: cl, Brokers: o.Kafka.Brokers, User: o.KafkaUser, CheckpointTopic: o.Checkpoint.Topic}
 }
 
 // topicNeed returns the ACL for a topic of records. It covers the other topics under the replay's prefix too.
-func (s *session) topicNeed(name string, create bool) rights.ACLNeed {
+func (s *session) topicNeed(name string, create bool) kafka.ACLNeed {
 	n := need(name, s.o.ID, producing(create))
 	if n.Prefix == "" && strings.HasPrefix(name, s.o.Prefix+".") {
 		n.Prefix = s.o.Prefix + "."
@@ -101,7 +100,7 @@ func (s *session) checkTopic(ctx context.Context, name string, spec kafka.TopicS
 		return err
 	}
 	if len(missing) > 0 {
-		return s.principal.Refuse("the replay", []rights.ACLNeed{s.topicNeed(name, spec.Create)})
+		return s.principal.Refuse("the replay", []kafka.ACLNeed{s.topicNeed(name, spec.Create)})
 	}
 	if !s.o.DryRun {
 		return nil
@@ -111,7 +110,7 @@ func (s *session) checkTopic(ctx context.Context, name string, spec kafka.TopicS
 		return err
 	}
 	if kafka.TopicDenied(rejected[name]) {
-		return s.principal.Refuse("the replay", []rights.ACLNeed{s.topicNeed(name, spec.Create)})
+		return s.principal.Refuse("the replay", []kafka.ACLNeed{s.topicNeed(name, spec.Create)})
 	}
 	return rejected[name]
 }

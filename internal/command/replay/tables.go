@@ -8,8 +8,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lineage"
 )
 
 // shownTables is how many tables a message lists.

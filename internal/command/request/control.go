@@ -11,10 +11,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // Effect is what a control request will do to one table, judging by the checkpoint.
@@ -83,7 +82,7 @@ type read struct {
 func unfinished(cp checkpoint.Checkpoint, queued []checkpoint.Request) map[string]read {
 	reads := map[string]read{}
 	for oid, p := range cp.Tables {
-		if p.State != checkpoint.TableDone && !policy.ScansBeside(cp.Members[p.Table], p) {
+		if p.State != checkpoint.TableDone && !tablestate.ScansBeside(cp.Members[p.Table], p) {
 			reads[p.Table] = read{p, cp.Members[p.Table].Outbox, cp.Trees[oid] != nil, false, nil}
 		}
 	}
@@ -101,7 +100,7 @@ func unfinished(cp checkpoint.Checkpoint, queued []checkpoint.Request) map[strin
 		}
 	}
 	for name, m := range cp.Members {
-		if _, busy := reads[name]; !busy && policy.Scans(m) {
+		if _, busy := reads[name]; !busy && tablestate.Scans(m) {
 			reads[name] = read{scans: true}
 		}
 	}
@@ -146,7 +145,7 @@ func predictApproval(r checkpoint.Request, members map[string]checkpoint.Member)
 	var refused []error
 	for _, name := range r.Tables {
 		m := members[name]
-		if !policy.NeedsApproval(m) {
+		if !tablestate.NeedsApproval(m) {
 			refused = append(refused, &checkpoint.Refusal{
 				What: "no re-read of " + name + " waits for approval", Risk: "the request would have no effect",
 				Remedy: "walrelay status lists those that do; to read the table anyway, leave out --approve",
@@ -191,7 +190,7 @@ func (t read) effect(a checkpoint.Action, name string) Effect {
 			e.Effect = "the topic may LACK rows, or keep outdated ones; a truncate that was sent is not undone"
 		}
 		schema, table, _ := strings.Cut(name, ".")
-		e.Repair = plan.RepairCommand(snapshot.Table{Schema: schema, Name: table})
+		e.Repair = snapshot.RepairCommand(snapshot.Table{Schema: schema, Name: table})
 	}
 	return e
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -233,7 +233,7 @@ func checkRead(ctx context.Context, conn *pgx.Conn, t *replication.Table, where 
 	if where == "" {
 		return nil
 	}
-	for _, form := range sqlcond.ConditionForms() {
+	for _, form := range postgres.ConditionForms() {
 		if err := explain(ctx, tx, from+form[0]+where+form[1]); err != nil {
 			var pgErr *pgconn.PgError
 			if !errors.As(err, &pgErr) || !isQueryError(err) {

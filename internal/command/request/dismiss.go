@@ -8,9 +8,9 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/tablestate"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // dismissalWait is how long Dismiss waits for the connector. One that streams needs about a second.

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lineage"
 	"github.com/walrelay/walrelay/snapshot"
 )
 

@@ -13,8 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -110,7 +109,7 @@ func repairDone(ctx context.Context, store *kafka.Store, r checkpoint.Request, o
 	}
 	for _, table := range r.Tables {
 		m := cp.Members[table]
-		if state, err := auditstate.ParseAuditState(m.Audit); err != nil || state.Requested && memberstate.IsCaptured(m) {
+		if state, err := tablestate.ParseAuditState(m.Audit); err != nil || state.Requested && checkpoint.IsCaptured(m) {
 			return false, err
 		}
 	}

@@ -5,12 +5,12 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // SkipEvent lets a streaming connector make a waiting event a dead letter. It sets skip.Until to the end of the WAL.
-func SkipEvent(ctx context.Context, o connector.Spec, skip waiting.Skip) error {
+func SkipEvent(ctx context.Context, o connector.Spec, skip undelivered.Skip) error {
 	k, err := o.OpenKafka(ctx)
 	if err != nil {
 		return err
@@ -32,5 +32,5 @@ func SkipEvent(ctx context.Context, o connector.Spec, skip waiting.Skip) error {
 		}
 		skip.Until = uint64(wal.End - 1) // the next commit record may begin at the end
 	}
-	return waiting.AddSkip(ctx, k.Store, skip)
+	return undelivered.AddSkip(ctx, k.Store, skip)
 }

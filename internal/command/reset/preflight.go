@@ -10,10 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/replay"
-	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -52,13 +51,13 @@ SELECT coalesce(bool_and(pg_catalog.pg_has_role(p.pubowner, 'USAGE')), true),
 
 // checkKafka refuses if the checkpoint topic cannot be deleted. It adds the replays' checkpoint topics that can be.
 func (s *search) checkKafka(ctx context.Context, cl *kafka.Client, f *Found) error {
-	user := rights.Principal{Client: cl, Brokers: s.o.Kafka.Brokers, User: s.o.KafkaUser, CheckpointTopic: f.Topic}
-	missing, err := user.Missing(ctx, rights.ACLNeed{Name: f.Topic, Operations: []string{rights.OpDelete, rights.OpCreate}})
+	user := kafka.Principal{Client: cl, Brokers: s.o.Kafka.Brokers, User: s.o.KafkaUser, CheckpointTopic: f.Topic}
+	missing, err := user.Missing(ctx, kafka.ACLNeed{Name: f.Topic, Operations: []string{kafka.OpDelete, kafka.OpCreate}})
 	if err != nil {
 		return err
 	}
 	for _, n := range missing {
-		if slices.Contains(n.Operations, rights.OpDelete) {
+		if slices.Contains(n.Operations, kafka.OpDelete) {
 			return fmt.Errorf("nothing was removed: %w", user.Refuse("reset", missing))
 		}
 		f.Obstacles = append(f.Obstacles, user.Refuse("creating the checkpoint topic", missing))
@@ -80,7 +79,7 @@ func (s *search) checkKafka(ctx context.Context, cl *kafka.Client, f *Found) err
 	}
 	for _, id := range replay.IDs(cluster.Topics.Names(), f.Topic) {
 		topic := replay.CheckpointTopic(f.Topic, id)
-		missing, err := user.Missing(ctx, rights.ACLNeed{Name: topic, Operations: []string{rights.OpDelete}})
+		missing, err := user.Missing(ctx, kafka.ACLNeed{Name: topic, Operations: []string{kafka.OpDelete}})
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 // runCommand runs a command of the user until it or ctx ends, and returns its exit code as a shell would.
@@ -32,7 +32,7 @@ func runCommand(ctx context.Context, args, env []string, stdout, stderr io.Write
 		cmd.SysProcAttr.Foreground, cmd.SysProcAttr.Ctty = true, syscall.Stdin
 		defer func() { err = errors.Join(err, takeTerminalBack(modes)) }()
 	}
-	p, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	p, err := pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		return 0, fmt.Errorf("%w; name a program and its arguments after --, or write -- sh -c 'SCRIPT'", err)
 	}
@@ -52,7 +52,7 @@ func runCommand(ctx context.Context, args, env []string, stdout, stderr io.Write
 }
 
 // signalGroup signals the process group that p has begun, if there is one.
-func signalGroup(p *child.Child, sig syscall.Signal) error {
+func signalGroup(p *pgserver.Child, sig syscall.Signal) error {
 	err := syscall.Kill(-p.PID(), sig)
 	onlyZombies := runtime.GOOS == "darwin" && errors.Is(err, syscall.EPERM)
 	if err != nil && !errors.Is(err, syscall.ESRCH) && !onlyZombies {

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/command/demo/child"
-	"github.com/walrelay/walrelay/internal/observe/phase"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 const (
@@ -36,7 +36,7 @@ func (v *supervisor) start(ctx context.Context) (err error) {
 	cmd := exec.Command(v.o.Executable, append([]string{"run", "-c", v.configFile}, v.o.LogFlags...)...)
 	cmd.Env, cmd.Stderr = connectorEnvironment(), v.o.Stderr
 	v.reported = ""
-	if v.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL); err != nil {
+	if v.process, err = pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL); err != nil {
 		return err
 	}
 	page, deadline := "http://"+v.admin+"/", time.Now().Add(startTimeout)
@@ -68,13 +68,13 @@ func ready(page string) error {
 	}
 	defer response.Body.Close()
 	var status struct {
-		Phase    phase.Phase
-		Snapshot plan.Status
+		Phase    connector.Phase
+		Snapshot snapshot.Status
 	}
 	if err := json.NewDecoder(response.Body).Decode(&status); err != nil {
 		return fmt.Errorf("read its status: %w", err)
 	}
-	if status.Phase != phase.PhaseStreaming && status.Phase != phase.PhasePolling {
+	if status.Phase != connector.PhaseStreaming && status.Phase != connector.PhasePolling {
 		return fmt.Errorf("its phase is %s", status.Phase)
 	}
 	if status.Snapshot.Done < status.Snapshot.Total {

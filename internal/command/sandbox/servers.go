@@ -16,7 +16,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sr/srfake"
 
 	"github.com/walrelay/walrelay/internal/command/demo"
-	"github.com/walrelay/walrelay/internal/command/demo/child"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
@@ -37,7 +36,7 @@ type servers struct {
 	admins, configFiles []string // one for each connector
 	kafka               *kfake.Cluster
 
-	reserved child.Ports
+	reserved pgserver.Ports
 	closers  []func() error
 }
 

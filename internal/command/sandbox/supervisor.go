@@ -13,7 +13,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/config"
 )
 
@@ -24,7 +24,7 @@ const schemaInterval = 400 * time.Millisecond
 type supervisor struct {
 	o       Options
 	servers *servers
-	process *child.Child // nil before the first start
+	process *pgserver.Child // nil before the first start
 	config  config.Config
 
 	file              File

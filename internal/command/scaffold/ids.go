@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/grouping"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
 
 // separateIDs gives outboxes topics of their own if their ids are numbers that each counts by itself. In one topic, a
@@ -19,7 +19,7 @@ func (d *Draft) separateIDs() {
 		}
 	}
 	topicOf := func(e *Entry) string { return survey.TopicShape(e.keys["topic"], e.table.Schema, e.table.Name) }
-	for _, sharing := range grouping.GroupBy(counted, topicOf) {
+	for _, sharing := range wording.GroupBy(counted, topicOf) {
 		var tables []*Table
 		var sequences []string
 		for _, e := range sharing {

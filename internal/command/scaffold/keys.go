@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // readPartitionsKey gives a table without a key the primary key that all its partitions have.

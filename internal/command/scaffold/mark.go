@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/walrelay/walrelay/internal/base/outboxname"
+	"github.com/walrelay/walrelay/internal/base/naming"
 )
 
 // mark is a column that shows which rows are published.
@@ -79,10 +79,10 @@ func (r *recognition) markAdvice(c *Column) string {
 func (r *recognition) markLine(c *Column) string {
 	line := "published: {column: " + scalar(c.Name)
 	switch {
-	case r.taken[c.Name] && !c.showsProgress(), c == r.topic, outboxname.DelayColumns.Has(c.Name):
+	case r.taken[c.Name] && !c.showsProgress(), c == r.topic, naming.DelayColumns.Has(c.Name):
 		return ""
 	case c.is(pgtype.BoolOID) &&
-		(c.Default == "true" || c.Default != "false" && outboxname.PendingColumn.MatchString(outboxname.Fold(c.Name))):
+		(c.Default == "true" || c.Default != "false" && naming.PendingColumn.MatchString(naming.Fold(c.Name))):
 		return line + ", value: false}"
 	case c.startsNull(), c.is(pgtype.BoolOID):
 		return line + "}"
@@ -94,10 +94,10 @@ func (r *recognition) markLine(c *Column) string {
 
 // marks returns the columns that can be the mark, the most reliable first.
 func (r *recognition) marks() (marks []mark) {
-	for _, c := range r.find(outboxname.MarkTimeColumns, (*Column).startsNull) {
+	for _, c := range r.find(naming.MarkTimeColumns, (*Column).startsNull) {
 		marks = append(marks, mark{column: c})
 	}
-	for _, c := range r.find(outboxname.MarkFlagColumns, func(*Column) bool { return true }) {
+	for _, c := range r.find(naming.MarkFlagColumns, func(*Column) bool { return true }) {
 		switch {
 		case c.is(pgtype.BoolOID) && c.Default != "true":
 			marks = append(marks, mark{column: c})
@@ -106,9 +106,9 @@ func (r *recognition) marks() (marks []mark) {
 			marks = append(marks, mark{c, []string{"1"}})
 		}
 	}
-	for _, c := range r.find(outboxname.StatusColumns, (*Column).isText) {
+	for _, c := range r.find(naming.StatusColumns, (*Column).isText) {
 		published := slices.DeleteFunc(c.values(), func(v string) bool {
-			return !outboxname.PublishedValues.Has(v) || strings.HasPrefix(c.Default, "'"+v+"'")
+			return !naming.PublishedValues.Has(v) || strings.HasPrefix(c.Default, "'"+v+"'")
 		})
 		if len(published) > 0 {
 			marks = append(marks, mark{c, published})
@@ -116,7 +116,7 @@ func (r *recognition) marks() (marks []mark) {
 	}
 	for i := range r.table.Columns {
 		c := &r.table.Columns[i]
-		if outboxname.SentColumn.MatchString(outboxname.Fold(c.Name)) && !r.taken[c.Name] &&
+		if naming.SentColumn.MatchString(naming.Fold(c.Name)) && !r.taken[c.Name] &&
 			(c.startsNull() || c.is(pgtype.BoolOID) && c.Default != "true") {
 			marks = append(marks, mark{column: c})
 		}

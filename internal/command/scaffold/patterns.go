@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/grouping"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
 
 // This file writes one pattern for the equal tables of tenants, so that the next tenant needs no edit of the file.
@@ -31,8 +31,8 @@ func (g group) key() string {
 // pattern, if their schemas look like tenants.
 func (d Draft) groupTenants(tables []*Table, shape func(*Table) string) (groups []group) {
 	grouped := map[*Table]bool{}
-	for _, namesakes := range grouping.GroupBy(tables, func(t *Table) string { return t.Name }) {
-		alike := slices.MaxFunc(grouping.GroupBy(namesakes, shape), func(a, b []*Table) int { return len(a) - len(b) })
+	for _, namesakes := range wording.GroupBy(tables, func(t *Table) string { return t.Name }) {
+		alike := slices.MaxFunc(wording.GroupBy(namesakes, shape), func(a, b []*Table) int { return len(a) - len(b) })
 		schemas := d.schemaPattern(alike)
 		if schemas == "" {
 			continue
@@ -139,7 +139,7 @@ func (d Draft) tablesOf(entry string) []*Table {
 func (d *Draft) recognizePatterns() {
 	for _, pattern := range d.Outbox {
 		tables := d.tablesOf(pattern)
-		if d.entries[pattern] != nil || len(grouping.GroupBy(tables, shape)) != 1 {
+		if d.entries[pattern] != nil || len(wording.GroupBy(tables, shape)) != 1 {
 			continue
 		}
 		all := *tables[0]

@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/walrelay/walrelay/internal/base/outboxname"
+	"github.com/walrelay/walrelay/internal/base/naming"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/router"
 )
@@ -108,7 +108,7 @@ func (l *layout) matches(t *Table) bool {
 }
 
 // find returns the unused columns that have one of the names and fit, the best first.
-func (r *recognition) find(names outboxname.Names, fits func(*Column) bool) (found []*Column) {
+func (r *recognition) find(names naming.Names, fits func(*Column) bool) (found []*Column) {
 	for i := range r.table.Columns {
 		if c := &r.table.Columns[i]; names.Has(c.Name) && !r.taken[c.Name] && fits(c) {
 			found = append(found, c)
@@ -118,7 +118,7 @@ func (r *recognition) find(names outboxname.Names, fits func(*Column) bool) (fou
 	return found
 }
 
-func (r *recognition) first(names outboxname.Names, fits func(*Column) bool) *Column {
+func (r *recognition) first(names naming.Names, fits func(*Column) bool) *Column {
 	if found := r.find(names, fits); len(found) > 0 {
 		return found[0]
 	}
@@ -127,7 +127,7 @@ func (r *recognition) first(names outboxname.Names, fits func(*Column) bool) *Co
 
 func (r *recognition) findRoles() {
 	for _, role := range roles {
-		found := r.find(outboxname.OutboxRoles[role.name], role.fits)
+		found := r.find(naming.OutboxRoles[role.name], role.fits)
 		switch {
 		case role.name == "id": // an event without an id is a dead letter
 			if i := slices.IndexFunc(found, func(c *Column) bool { return c.NotNull }); i > 0 {
@@ -138,7 +138,7 @@ func (r *recognition) findRoles() {
 		case role.name == "seq" && r.roles["aggregate_id"] == "":
 			found = nil
 		case role.name == "schema_version" && len(found) == 0: // otherwise a run takes "v1" for a sequence number
-			found = r.find(outboxname.Names{"version"}, (*Column).isText)
+			found = r.find(naming.Names{"version"}, (*Column).isText)
 		}
 		if len(found) > 0 {
 			r.roles[role.name], r.taken[found[0].Name] = found[0].Name, true
@@ -154,7 +154,7 @@ func (r *recognition) namesTopics(c *Column) bool {
 // findTopic prefers a topic column, then a topic for each aggregate type, then one topic for all events. Kafka orders
 // only within a topic, so the event type never chooses it.
 func (r *recognition) findTopic() {
-	r.topic = r.first(outboxname.TopicColumns, (*Column).isText)
+	r.topic = r.first(naming.TopicColumns, (*Column).isText)
 	aggregate := r.table.column(r.roles["aggregate_type"])
 	switch {
 	case r.topic != nil && r.namesTopics(r.topic):
@@ -180,7 +180,7 @@ func (r *recognition) findHeaders() {
 	isObject := func(v string) bool {
 		return v == "[]" || v == "null" || strings.HasPrefix(strings.TrimSpace(v), "{") && json.Valid([]byte(v))
 	}
-	if c := r.first(outboxname.HeadersColumns, func(c *Column) bool {
+	if c := r.first(naming.HeadersColumns, func(c *Column) bool {
 		// Other text would make each row a dead letter, so text counts only if rows show what it holds.
 		seen := r.table.samples(c)
 		return (c.isJSON() || c.isDocument() && len(seen) > 0) &&
@@ -189,7 +189,7 @@ func (r *recognition) findHeaders() {
 		r.keys["headers-from"] = scalar(c.Name)
 	}
 	isArray := func(c *Column) bool { return c.is(pgtype.TextArrayOID, pgtype.VarcharArrayOID, pgtype.ByteaArrayOID) }
-	names, values := r.first(outboxname.HeaderNameColumns, isArray), r.first(outboxname.HeaderValueColumns, isArray)
+	names, values := r.first(naming.HeaderNameColumns, isArray), r.first(naming.HeaderValueColumns, isArray)
 	if names != nil && values != nil {
 		r.keys["header-names"], r.keys["header-values"] = scalar(names.Name), scalar(values.Name)
 	}
@@ -199,7 +199,7 @@ func (r *recognition) findHeaders() {
 func (r *recognition) findPartition() {
 	for _, c := range r.table.Columns {
 		switch {
-		case r.taken[c.Name] || !outboxname.PartitionColumn.MatchString(outboxname.Fold(c.Name)):
+		case r.taken[c.Name] || !naming.PartitionColumn.MatchString(naming.Fold(c.Name)):
 		case c.isInteger():
 			r.doubt("column %s is not used; if it is the Kafka partition, add partition: %s, "+
 				"and give the topics enough partitions", c.Name, scalar(c.Name))
@@ -214,7 +214,7 @@ func (r *recognition) findPartition() {
 // and audit logs also have an id, a type and a payload, so these are not enough.
 func (r *recognition) judge() (resembles bool) {
 	has := func(text string, words ...string) bool {
-		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(outboxname.Fold(text), w) })
+		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(naming.Fold(text), w) })
 	}
 	name, payload := r.table.Name, r.table.column(r.roles["payload"])
 	named := has(r.table.String(), "outbox") || r.layout.name != ""
@@ -261,7 +261,7 @@ func (r *recognition) advise() {
 		note("topic: %s  # a topic for each type, but one aggregate's events then lose their order",
 			scalar("outbox.event.{"+c.Name+"}"))
 	}
-	if c := r.first(outboxname.DelayColumns, (*Column).isTime); c != nil && !strings.Contains(r.keys["where"], c.Name) {
+	if c := r.first(naming.DelayColumns, (*Column).isTime); c != nil && !strings.Contains(r.keys["where"], c.Name) {
 		note("Events are sent at once, whatever %s says.", c.Name)
 	}
 	if c := r.table.column(r.roles["payload"]); c != nil && r.keys["decode"] == "" {

@@ -12,14 +12,14 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/connector/ownership"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/outbox/ownership"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lineage"
+	"github.com/walrelay/walrelay/router/lookup"
 	"github.com/walrelay/walrelay/router/outbox"
 )
 
@@ -122,7 +122,7 @@ func (d *Draft) read(ctx context.Context, conn *replication.Conn, tables []*Tabl
 	for _, t := range tables {
 		oids = append(oids, t.oid)
 	}
-	defer pertable.ReadTogether(conn, oids)()
+	defer postgres.ReadTogether(conn, oids)()
 	for _, t := range tables {
 		if err := t.readConstraints(ctx, conn); err != nil {
 			return err

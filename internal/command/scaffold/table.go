@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/base/outboxname"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/base/naming"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -81,7 +81,7 @@ var sqlString = regexp.MustCompile(`'([^']*)'`)
 
 // readConstraints adds NOT NULL, defaults and the texts of CHECK constraints.
 func (t *Table) readConstraints(ctx context.Context, conn *replication.Conn) error {
-	rows := pertable.QueryTable(ctx, conn, `
+	rows := postgres.QueryTable(ctx, conn, `
 SELECT a.attname::text, `+catalogsql.RejectsNull("a")+`, coalesce(pg_get_expr(d.adbin, d.adrelid), ''),
        coalesce((SELECT string_agg(pg_get_constraintdef(c.oid), ' ') FROM pg_catalog.pg_constraint c
                   WHERE c.conrelid = a.attrelid AND c.contype = 'c' AND c.conkey = ARRAY[a.attnum]), '')
@@ -191,7 +191,7 @@ func (c *Column) startsNull() bool { return c.isTime() && !c.NotNull && c.Defaul
 // showsProgress reports whether the name of c suggests that it tells sent rows from pending ones.
 func (c *Column) showsProgress() bool {
 	return !c.isJSON() && !c.is(pgtype.ByteaOID) &&
-		(outboxname.MarkTimeColumns.Has(c.Name) || outboxname.ProgressColumn.MatchString(outboxname.Fold(c.Name)))
+		(naming.MarkTimeColumns.Has(c.Name) || naming.ProgressColumn.MatchString(naming.Fold(c.Name)))
 }
 
 func (c *Column) isIdentifier() bool {

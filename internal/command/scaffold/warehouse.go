@@ -7,8 +7,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/internal/survey/identity"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -47,7 +46,7 @@ func (d *Draft) inspectForWarehouse(ctx context.Context, conn *replication.Conn)
 	if err != nil {
 		return err
 	}
-	trial, err := identity.ReadIdentityTrial(ctx, conn, oids, "")
+	trial, err := survey.ReadIdentityTrial(ctx, conn, oids, "")
 	if err != nil {
 		return err
 	}

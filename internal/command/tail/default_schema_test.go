@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/base/extras"
 )
 
 func TestOnlyANameWithoutASchemaIsInPublic(t *testing.T) {
@@ -18,7 +18,7 @@ func TestOnlyANameWithoutASchemaIsInPublic(t *testing.T) {
 	} {
 		s := Selection{Names: []string{c.name}}
 		s.Router.Name = "shop"
-		r := &kgo.Record{Topic: "all", Headers: []kgo.RecordHeader{{Key: sharing.SharingHeader, Value: []byte("shop." + c.table)}}}
+		r := &kgo.Record{Topic: "all", Headers: []kgo.RecordHeader{{Key: extras.SharingHeader, Value: []byte("shop." + c.table)}}}
 		if got := s.omits(r); got != c.omitted {
 			t.Errorf("%s omits a record of %s: %v", c.name, c.table, got)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/base/extras"
 )
 
 func TestOnlyCommittedRecordsAreCountedAndFollowed(t *testing.T) {
@@ -74,7 +74,7 @@ func TestASharedTopicShowsOnlyTheConnectorsOwnRecords(t *testing.T) {
 	sources := append([]string{"a.t1.o", "a.t2.o", "ab.t1.o"}, slices.Repeat([]string{"b.t1.o"}, 30)...)
 	for _, source := range sources {
 		r := &kgo.Record{Topic: "orders", Value: []byte(source + " ")}
-		r.Headers = []kgo.RecordHeader{{Key: sharing.SharingHeader, Value: []byte(source)}}
+		r.Headers = []kgo.RecordHeader{{Key: extras.SharingHeader, Value: []byte(source)}}
 		if err := cl.ProduceSync(t.Context(), r).FirstErr(); err != nil {
 			t.Fatal(err)
 		}

@@ -11,13 +11,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/sharing"
-	"github.com/walrelay/walrelay/internal/base/topicname"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/base/naming"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lineage"
 )
 
 // Selection chooses the topics to read.
@@ -100,7 +100,7 @@ func (s Selection) resolve(name string, own []string, listed kafka.Listed) []str
 
 // omits reports whether a record of a shared topic is another connector's, or that of a table that was not asked for.
 func (s Selection) omits(r *kgo.Record) bool {
-	source := fold.Header(r, sharing.SharingHeader)
+	source := fold.Header(r, extras.SharingHeader)
 	table, ours := strings.CutPrefix(string(source), s.Router.Name+".")
 	if source == nil || !ours || len(s.Names) == 0 {
 		return source != nil && !ours
@@ -113,7 +113,7 @@ func (s Selection) omits(r *kgo.Record) bool {
 
 // Matching returns the topics that fit a glob of Selection.Events, for the outbox schema.table.
 func Matching(topics []string, events, schema, table string) []string {
-	schema, table = topicname.TopicSegment(schema), topicname.TopicSegment(table)
+	schema, table = naming.TopicSegment(schema), naming.TopicSegment(table)
 	events = strings.NewReplacer("{schema}", schema, "{table}", table).Replace(events)
 	return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool {
 		ok, _ := path.Match(events, topic) // an invalid glob has characters that no topic has

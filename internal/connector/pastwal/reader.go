@@ -12,8 +12,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 	"github.com/walrelay/walrelay/snapshot"
 )
 

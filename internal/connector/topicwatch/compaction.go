@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 )
 
 // noteCompaction stores that an event topic is compacted, or until when it was, so that no repair takes an event that

@@ -8,7 +8,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/outbox"
 )
@@ -54,7 +53,7 @@ func (r Roles) table(topic string) (first string) {
 }
 
 func (r Roles) isKeyless(table, topic string) bool {
-	return memberstate.HasNoKey(r.Members[table]) || r.Spec.Content(topic) == kafka.KeylessRows
+	return checkpoint.HasNoKey(r.Members[table]) || r.Spec.Content(topic) == kafka.KeylessRows
 }
 
 // entries returns the outboxes that can choose a topic. A template that begins with a field can choose any.

@@ -14,9 +14,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
 const (
@@ -107,7 +106,7 @@ func Start(ctx context.Context, o Options, cp checkpoint.Checkpoint) (*Watch, er
 	err := w.CompareAll(ctx)
 	w.roles.Members = map[string]checkpoint.Member{} // the loop owns the checkpoint's from now on
 	for table, m := range cp.Members {
-		if memberstate.HasNoKey(m) {
+		if checkpoint.HasNoKey(m) {
 			w.roles.Members[table] = m
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 // The exit codes of walrelay that the trial expects.
@@ -32,8 +32,8 @@ const (
 type program struct {
 	binary  string
 	env     []string
-	dir     string                  // for the files and logs
-	running map[string]*child.Child // by job
+	dir     string                     // for the files and logs
+	running map[string]*pgserver.Child // by job
 }
 
 func (p *program) file(job string) string { return filepath.Join(p.dir, job+".yaml") }
@@ -66,7 +66,7 @@ func (p *program) command(ctx context.Context, args ...string) (string, error) {
 	var stdout, stderr bytes.Buffer
 	cmd := exec.Command(p.binary, args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = p.env, &stdout, &stderr
-	process, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	process, err := pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		return "", err
 	}
@@ -89,7 +89,7 @@ func (p *program) start(job string) error {
 	}
 	cmd := exec.Command(p.binary, "run", "-c", p.file(job), "--log-level", "warn")
 	cmd.Env, cmd.Stderr = p.env, log
-	process, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	process, err := pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	if err == nil {
 		p.running[job] = process
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/rs/zerolog"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/walrelay/walrelay/internal/command/wiring"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 // loginKeys are the keys that the file of -login may have. None of them can name an object outside the trial.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 const (
@@ -57,7 +57,7 @@ func newTrial(o options) (t *trial, err error) {
 		return nil, fmt.Errorf("find walrelay: %w", err)
 	}
 	t.app = application{t.target.spec, t.id}
-	t.program = program{binary: binary, env: t.target.environment(), running: map[string]*child.Child{}}
+	t.program = program{binary: binary, env: t.target.environment(), running: map[string]*pgserver.Child{}}
 	t.report.secrets = t.target.secrets()
 	return t, nil
 }

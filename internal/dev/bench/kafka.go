@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
 )
 
@@ -65,7 +65,7 @@ func startEmbedded() (*broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	p, err := pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		return nil, err
 	}

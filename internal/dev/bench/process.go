@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 // waitTimeout bounds each wait, so that a subject that delivers nothing fails the run.
@@ -154,7 +154,7 @@ func parsePerf(out []byte) (sum float64) {
 
 // daemon is a process that runs until it is stopped.
 type daemon struct {
-	*child.Child
+	*pgserver.Child
 	name   string
 	output bytes.Buffer // may be read after the exit
 }
@@ -162,7 +162,7 @@ type daemon struct {
 func startDaemon(cmd *exec.Cmd) (d *daemon, err error) {
 	d = &daemon{name: filepath.Base(cmd.Path)}
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &d.output, &d.output, time.Second
-	d.Child, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	d.Child, err = pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	return d, err
 }
 

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 const timeout = 2 * time.Minute
@@ -25,7 +25,7 @@ type Tab struct {
 	// Faults lists uncaught exceptions and violations of the content security policy.
 	Faults []string
 
-	process  *child.Child
+	process  *pgserver.Child
 	to, from *os.File
 	reader   *bufio.Reader
 	profile  string
@@ -47,7 +47,7 @@ func Start() (*Tab, error) {
 		"--disable-background-networking", "--disable-extensions", "--disable-hang-monitor", "--hide-scrollbars",
 		"--ipc-connection-timeout=120", "--password-store=basic", "--user-data-dir="+profile, "about:blank")
 	cmd.ExtraFiles, cmd.Env = []*os.File{in, out}, append(os.Environ(), "TMPDIR="+profile)
-	t.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	t.process, err = pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	if err = errors.Join(err, in.Close(), out.Close()); err == nil {
 		err = t.attach()
 	}

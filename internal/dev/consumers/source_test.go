@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -49,13 +49,13 @@ func newSource(t *testing.T, formats map[string]yamlMap, registry string) source
 		s.files[format] = s.configFile(t, format, maps.Clone(settings))
 	}
 	s.pg.Exec(read(t, "schema.sql"))
-	s.deliver(t, killpoint.KillSpec(killpoint.FirstProduced, 2)) // in the snapshot
+	s.deliver(t, testhook.KillSpec(testhook.FirstProduced, 2)) // in the snapshot
 	s.deliver(t, "")
 	for transaction := range strings.SplitSeq(read(t, "workload.sql"), "\n\n") {
 		s.pg.Exec(transaction)
 	}
-	for _, step := range []killpoint.Step{killpoint.RecordsAcked, killpoint.Committed, killpoint.CheckpointAcked} {
-		s.deliver(t, killpoint.KillSpec(step, 4))
+	for _, step := range []testhook.Step{testhook.RecordsAcked, testhook.Committed, testhook.CheckpointAcked} {
+		s.deliver(t, testhook.KillSpec(step, 4))
 	}
 	s.deliver(t, "")
 	for format := range formats {
@@ -78,7 +78,7 @@ func (s source) deliver(t *testing.T, killAt string) {
 		want = -1
 	}
 	for format, file := range s.files {
-		running[format] = harness.StartProgram(t, "env", nil, killpoint.KillEnv+"="+killAt, harness.Binary(t),
+		running[format] = harness.StartProgram(t, "env", nil, testhook.KillEnv+"="+killAt, harness.Binary(t),
 			"run", "--until-caught-up", "-c", file)
 	}
 	for format, p := range running {

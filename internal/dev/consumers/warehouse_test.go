@@ -17,7 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/debeziumserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
@@ -121,14 +121,14 @@ func newWarehouseSource(t *testing.T, createTable string) source {
 		"iceberg":     s.initFile(t, "iceberg", "decimal-handling: string", "schemas-enable: true"),
 		"unversioned": s.initFile(t, "unversioned", "version: true", "version: false"),
 	}
-	s.deliver(t, killpoint.KillSpec(killpoint.FirstProduced, 2)) // in the snapshot
+	s.deliver(t, testhook.KillSpec(testhook.FirstProduced, 2)) // in the snapshot
 	s.deliver(t, "")
 	s.pg.Exec("CREATE TABLE new_part PARTITION OF partitioned DEFAULT")
 	for _, step := range steps[1 : last-1] {
 		exec(step, warehouseTables...)
 	}
-	for _, step := range []killpoint.Step{killpoint.RecordsAcked, killpoint.Committed, killpoint.CheckpointAcked} {
-		s.deliver(t, killpoint.KillSpec(step, 4))
+	for _, step := range []testhook.Step{testhook.RecordsAcked, testhook.Committed, testhook.CheckpointAcked} {
+		s.deliver(t, testhook.KillSpec(step, 4))
 	}
 	s.deliver(t, "")
 	if s.count(t, s.topic("clickhouse", "orders"), "__debezium_unavailable_value") == 0 {
@@ -167,7 +167,7 @@ func (s source) archiveAndErase(t *testing.T, label string) {
 	s.pg.Exec("CREATE SCHEMA test; CREATE TABLE test.history AS SELECT * FROM archived WHERE id < 100")
 	s.pg.Exec(label + "DELETE FROM archived WHERE id < 100; UPDATE archived SET note = 'by the job' WHERE id = 101")
 	s.pg.Exec("UPDATE archived SET note = '" + address + "' WHERE id = 102; DELETE FROM archived WHERE id = 102")
-	s.deliver(t, killpoint.KillSpec(killpoint.Committed, 1))
+	s.deliver(t, testhook.KillSpec(testhook.Committed, 1))
 	s.deliver(t, "")
 	for format := range s.files {
 		if topic := s.topic(format, "archived"); s.count(t, topic, address) != 1 || s.count(t, topic, address, isDelete) > 0 {

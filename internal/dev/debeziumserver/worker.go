@@ -23,7 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
 )
 
@@ -59,7 +59,7 @@ type Worker struct {
 	t       testing.TB
 	dir     string
 	url     string
-	process *child.Child
+	process *pgserver.Child
 }
 
 // Start starts a worker, which is killed at the end of the test. To restart one, call Start with the same options.
@@ -72,7 +72,7 @@ func Start(t testing.TB, options Options) *Worker {
 	w.must(err)
 	defer log.Close() // the worker has a descriptor of its own
 	cmd.Stdout, cmd.Stderr = log, log
-	w.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	w.process, err = pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	w.must(err)
 	t.Cleanup(w.Kill)
 	w.Wait("Kafka Connect to start", func() bool { return strings.Contains(w.Log(), "Kafka Connect started") })

@@ -25,7 +25,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/command/demo/child"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
 	"github.com/walrelay/walrelay/internal/dev/pgsetup"
@@ -82,7 +81,7 @@ const (
 
 type connector struct {
 	admin   string // address
-	process *atomic.Pointer[child.Child]
+	process *atomic.Pointer[pgserver.Child]
 }
 
 // site is the production system of the drill.
@@ -217,11 +216,11 @@ func (s *site) startSales() error {
 }
 
 // supervise keeps a program running, as systemd does.
-func (s *site) supervise(command string) *atomic.Pointer[child.Child] {
-	var current atomic.Pointer[child.Child]
+func (s *site) supervise(command string) *atomic.Pointer[pgserver.Child] {
+	var current atomic.Pointer[pgserver.Child]
 	s.background.Go(func() {
 		for pause := time.Duration(0); connect.Sleep(s.ctx, pause) == nil; pause = 2 * time.Second {
-			p, err := child.StartChild(s.shell(s.ctx, "exec "+command), child.ChildUser{}, syscall.SIGKILL)
+			p, err := pgserver.StartChild(s.shell(s.ctx, "exec "+command), pgserver.ChildUser{}, syscall.SIGKILL)
 			if err != nil {
 				fmt.Println(err)
 				continue

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
@@ -279,7 +279,7 @@ func TestReplayReachesTheAnchorCreationTime(t *testing.T) {
 // records, and returns its id.
 func (c *scenario) killedReplay(n int, args ...string) string {
 	c.t.Helper()
-	env := killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, n)
+	env := testhook.KillEnv + "=" + testhook.KillSpec(testhook.FirstProduced, n)
 	code, _, stderr := c.commandWith([]string{env}, append([]string{"replay"}, args...)...)
 	if code != -1 {
 		c.t.Fatalf("the replay ended with exit code %d instead of killing itself: %s", code, stderr)

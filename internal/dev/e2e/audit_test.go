@@ -15,8 +15,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/repair/audit"
-	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
+	"github.com/walrelay/walrelay/internal/tables/audit"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // waitAudit waits until the audit's status of a table meets a condition.
@@ -261,7 +261,7 @@ CREATE TABLE random (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), `+columns+`)
 		if err != nil {
 			return false, err
 		}
-		state, err := auditstate.ParseAuditState(cp.Members["public.numbered"].Audit)
+		state, err := tablestate.ParseAuditState(cp.Members["public.numbered"].Audit)
 		return !state.Events.Floor.At.IsZero(), err
 	})
 	b.pg.Exec("DELETE FROM numbered")

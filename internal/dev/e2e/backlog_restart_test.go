@@ -7,14 +7,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/base/testhook"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 const (
-	eagerPasses = catchup.CatchUpTestEnv + "=1048576"
+	eagerPasses = pastwal.CatchUpTestEnv + "=1048576"
 	// passRows are more than the stream and its socket hold.
 	passRows = 12_000
 )
@@ -51,7 +51,7 @@ func TestTheRunAfterABacklogDoesNotDecodeItAgain(t *testing.T) {
 
 func TestAStandbyInstanceTakesOverAtEachStepAfterABacklog(t *testing.T) {
 	t.Parallel()
-	for _, step := range []killpoint.Step{killpoint.BacklogClosed, killpoint.RestartMoved} {
+	for _, step := range []testhook.Step{testhook.BacklogClosed, testhook.RestartMoved} {
 		t.Run(step.String(), func(t *testing.T) {
 			c, _ := stoppedBeforePass(t)
 			open, err := pgconn.Connect(t.Context(), c.pg.DSN())
@@ -67,7 +67,7 @@ func TestAStandbyInstanceTakesOverAtEachStepAfterABacklog(t *testing.T) {
 			c.pg.Exec(`CHECKPOINT`) // restart_lsn can move here
 			exec(fmt.Sprintf(`BEGIN; INSERT INTO t VALUES (%d)`, passRows+1))
 
-			first := c.launch(eagerPasses, killpoint.KillEnv+"="+killpoint.KillSpec(step, 1))
+			first := c.launch(eagerPasses, testhook.KillEnv+"="+testhook.KillSpec(step, 1))
 			first.WaitLog(longTimeout, harness.Message(logmsg.SlotHeld))
 			first.Pause()
 			standby := c.startInstance(nil)

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -105,7 +105,7 @@ func (c *scenario) catchUp() {
 // Exactly n-1 of these transactions are committed.
 func (c *scenario) startWithKillAt(n int) {
 	c.t.Helper()
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, n))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.FirstProduced, n))
 	c.waitStreaming()
 }
 

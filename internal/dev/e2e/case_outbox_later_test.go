@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/recovery"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 )
 
 // newScenarioWithoutOutbox reads existing rows, and has no outbox entry yet.
@@ -268,7 +268,7 @@ func TestTheFirstEventOfAnOutboxWithoutASnapshotIsMarkedAfterAKill(t *testing.T)
 	c := newScenarioWithoutOutbox(t)
 	c.useAllTables()
 	c.setAfter(yamlMap{"table": "public.outbox*", "after": "mark", "snapshot": "none"})
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Marking, 1))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.Marking, 1))
 	c.waitStreaming()
 	c.waitDelivered()
 	c.holdPolls() // so only the stream can reveal the table

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -292,7 +292,7 @@ func TestAnEventDeliveredAgainAfterACrashIsTheSame(t *testing.T) {
 		if attempt > 8 {
 			t.Fatal("no event was delivered twice")
 		}
-		c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.RecordsAcked, 2))
+		c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.RecordsAcked, 2))
 		c.waitKilled()
 	}
 	c.start()

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/pollhold"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
@@ -30,7 +30,7 @@ type testConnector struct {
 	kafka    *harness.Cluster
 	name     string // of the connector, and the prefix of its topics
 	config   yamlMap
-	pollHold pollhold.PollHold
+	pollHold testhook.PollHold
 	polls    *pollWatch
 	release  string // the commit that runs the instances and commands, or "" for this build
 }
@@ -64,7 +64,7 @@ func (w *pollWatch) canSee(p *harness.Proc) bool {
 func newTestConnector(t *testing.T, pg *harness.PG, cluster *harness.Cluster) testConnector {
 	t.Helper()
 	c := testConnector{t: t, pg: pg, kafka: cluster, name: cluster.Unique(), polls: &pollWatch{}}
-	c.pollHold = pollhold.PollHold(filepath.Join(t.TempDir(), "poll-hold"))
+	c.pollHold = testhook.PollHold(filepath.Join(t.TempDir(), "poll-hold"))
 	c.config = yamlMap{
 		"name":   c.name,
 		"source": yamlMap{"dsn": pg.DSN()},
@@ -101,7 +101,7 @@ func (c *testConnector) configFile() string {
 func (c *testConnector) startInstance(env []string, args ...string) *harness.Proc {
 	c.t.Helper()
 	file := c.configFile()
-	run := []string{pollhold.PollHoldEnv + "=" + string(c.pollHold), binaryOf(c.t, c.release), "run", "-c", file}
+	run := []string{testhook.PollHoldEnv + "=" + string(c.pollHold), binaryOf(c.t, c.release), "run", "-c", file}
 	c.polls.mu.Lock()
 	defer c.polls.mu.Unlock()
 	isUnused := c.polls.holds.Load() == 0 && !slices.ContainsFunc(c.polls.instances, (*harness.Proc).Running)

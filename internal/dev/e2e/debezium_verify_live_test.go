@@ -14,7 +14,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/dev/debeziumserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
 
 // spelledTables have the values that Java spells differently. The row 0 of spelled has large ones.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 // installation is a PostgreSQL cluster from a full installation. The harness's servers lack pg_upgrade, pg_dump and
@@ -54,7 +54,7 @@ func newHost(u *newUser) *host {
 
 // reservePort is for a server that starts much later. Other sockets must not get its port.
 func (h *host) reservePort() int {
-	var ports child.Ports
+	var ports pgserver.Ports
 	h.t.Cleanup(func() { h.must(ports.Close()) })
 	reserved, err := ports.Reserve(1)
 	h.must(err)

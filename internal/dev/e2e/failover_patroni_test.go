@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -87,12 +86,12 @@ func requirePatroni(t *testing.T, others ...string) {
 }
 
 // daemon runs a program in a server's directory.
-func (f *failover) daemon(pg *harness.PG, program string, args ...string) *child.Child {
+func (f *failover) daemon(pg *harness.PG, program string, args ...string) *pgserver.Child {
 	return startDaemon(f.t, pg.Server.Dir(), program, args...)
 }
 
 // startDaemon runs a program in a directory and as its owner, until the test ends.
-func startDaemon(t *testing.T, dir, program string, args ...string) *child.Child {
+func startDaemon(t *testing.T, dir, program string, args ...string) *pgserver.Child {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -108,7 +107,7 @@ func startDaemon(t *testing.T, dir, program string, args ...string) *child.Child
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
 	cmd.Env = append(os.Environ(), "HOME="+dir)
-	p, err := child.StartChild(cmd, child.ChildUser{UID: owner.Uid, GID: owner.Gid, Set: os.Getuid() == 0}, syscall.SIGTERM)
+	p, err := pgserver.StartChild(cmd, pgserver.ChildUser{UID: owner.Uid, GID: owner.Gid, Set: os.Getuid() == 0}, syscall.SIGTERM)
 	must(err)
 	t.Cleanup(func() {
 		must(p.End(syscall.SIGTERM, time.Minute))

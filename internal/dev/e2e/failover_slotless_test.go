@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -57,7 +57,7 @@ type patroniShop struct {
 type patroniMember struct {
 	installation
 	name, file string
-	patroni    *child.Child
+	patroni    *pgserver.Child
 	network    *harness.Proxy // between walrelay and the server
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
 func TestAllConfigurationErrorsAreReportedAtOnce(t *testing.T) {
@@ -479,7 +479,7 @@ func TestLostConnectionsAreRetriedForAsLongAsItTakes(t *testing.T) {
 			said++
 		}
 	}
-	if down := time.Since(killed); said > 1+int(down/phase.WaitRepeat) {
+	if down := time.Since(killed); said > 1+int(down/connector.WaitRepeat) {
 		t.Errorf("%q is said %d times in %s", waits.Message(), said, down)
 	}
 	b.stop(p)

@@ -10,12 +10,12 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // ignoreOurSettings is what an administrator writes after the error "unsupported startup parameter".
 func ignoreOurSettings() string {
-	return "ignore_startup_parameters = " + strings.Join(slices.Collect(maps.Keys(pgsession.Defaults())), ",")
+	return "ignore_startup_parameters = " + strings.Join(slices.Collect(maps.Keys(postgres.Defaults())), ",")
 }
 
 // pooledSettings returns the settings of three sessions of a pool, which it opens if necessary.

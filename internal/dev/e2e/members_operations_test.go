@@ -12,7 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // operation is a row of the table in testdata/operations.md. It has a schema of its own.
@@ -142,7 +142,7 @@ func (b *membersFixture) waitDifferencesSent(p *harness.Proc, operations []opera
 	store := kafka.NewStore(b.kafka.Client(b.t), kafka.StoreOptions{Topic: b.checkpointTopic()})
 	harness.WaitFor(b.t, "the end of the comparisons in the checkpoint", snapshotTimeout, func() (bool, error) {
 		cp, _, err := store.Peek(b.t.Context())
-		return !slices.ContainsFunc(slices.Collect(maps.Values(cp.Members)), policy.InDoubt), err
+		return !slices.ContainsFunc(slices.Collect(maps.Values(cp.Members)), tablestate.InDoubt), err
 	})
 }
 

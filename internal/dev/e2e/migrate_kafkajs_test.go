@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -47,7 +47,7 @@ func TestDebeziumIsTakenOverUnderAKafkaJSConsumer(t *testing.T) {
 	}
 }
 
-func (h *liveHandover) startKafkaJS() *child.Child {
+func (h *liveHandover) startKafkaJS() *pgserver.Child {
 	h.must(os.CopyFS(h.dir, os.DirFS("testdata/kafkajs")))
 	if out, err := exec.Command("npm", "install", "--ignore-scripts", "--no-audit", "--prefix", h.dir).CombinedOutput(); err != nil {
 		h.Fatalf("install KafkaJS, which needs Node.js and npm: %v\n%s", err, out)
@@ -57,14 +57,14 @@ func (h *liveHandover) startKafkaJS() *child.Child {
 	defer out.Close() // the consumer has a descriptor of its own
 	cmd := exec.Command("node", h.path("consumer.js"), strings.Join(h.kafka.Brokers(), ","), h.name+".public.t")
 	cmd.Stdout, cmd.Stderr = out, os.Stderr
-	p, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	p, err := pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	h.must(err)
 	h.Cleanup(func() { h.must(p.End(syscall.SIGKILL, time.Minute)) })
 	return p
 }
 
 // waitConsumed waits until the consumer has every record that is committed now. It returns how many more it has.
-func (h *liveHandover) waitConsumed(consumer *child.Child) (extra int) {
+func (h *liveHandover) waitConsumed(consumer *pgserver.Child) (extra int) {
 	want := h.kafka.Committed(h, h.name+".public.t")
 	harness.WaitFor(h, "KafkaJS to read the topic", 3*time.Minute, func() (bool, error) {
 		if consumer.WaitTimeout(100 * time.Millisecond) {

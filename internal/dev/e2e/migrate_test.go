@@ -12,7 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/debeziumserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -136,7 +136,7 @@ func TestMigrateContinuesInsideATransactionAfterAKill(t *testing.T) {
 	h.pg.Exec("CREATE TABLE copies (id int PRIMARY KEY, old t[])")
 	h.migrate(3, "--accept include.unknown.datatypes,snapshot.select.statement.overrides")
 	h.pg.Exec("DROP TABLE copies")
-	kill := []string{killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.CheckpointAcked, 1), harness.Binary(t)}
+	kill := []string{testhook.KillEnv + "=" + testhook.KillSpec(testhook.CheckpointAcked, 1), harness.Binary(t)}
 	killed := harness.StartProgram(t, "env", nil, append(kill, h.args(accept)...)...)
 	code := killed.Wait(3 * time.Minute)
 	if _, err := os.Stat(h.path("shop.yaml")); err == nil || killed.Stderr() != "" {

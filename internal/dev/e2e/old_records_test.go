@@ -8,7 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tables/audit"
 )
 
 const threeRows = `CREATE TABLE t (id int PRIMARY KEY, v text, token text);

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -367,7 +367,7 @@ func TestDeadLettersAmongMarksAreRememberedWithinBounds(t *testing.T) {
 	c.stop()
 	c.pg.Exec(fmt.Sprintf(`INSERT INTO outbox (event_id, aggregate_id, aggregate_seq, event_type, payload)
 		SELECT gen_random_uuid(), 'a', g, CASE WHEN g %% 50 = 1 THEN '%s' ELSE 'bad type' END, '{}' FROM generate_series(1, 10000) g`, c.name))
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Marked, 3))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.Marked, 3))
 	c.waitKilled()
 	for _, r := range c.kafka.Committed(t, "_walrelay."+c.name) {
 		if len(r.Value) > 200_000 {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -44,7 +44,7 @@ func TestALaterOutboxSendsItsPendingRowsFirst(t *testing.T) {
 				c.exec(unrelated, "BEGIN; SELECT pg_current_xact_id()")
 			}
 			c.set(yamlMap{"outbox": []yamlMap{entry}})
-			c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, 5))
+			c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.FirstProduced, 5))
 			c.waitKilled()
 			if n := len(c.kafka.Committed(t, c.name+".events")); n == 0 || n >= 120 {
 				t.Fatalf("%d events before the kill, want a part of the pending rows", n)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 )
 
 // answers waits until a row waits as a possible copy, and answers with these flags.
@@ -58,11 +58,11 @@ func TestMarkedCopiesWaitAndOneAnswerLeavesThemOut(t *testing.T) {
 		s.start()
 		s.command(1, "status --addr "+s.admin, "--event "+s.waitsAt("2").Token+" --send", "marked-inserts: skip")
 		s.has("good", "1")
-		s.answers("2", waiting.CopyMarked, "--all")
+		s.answers("2", undelivered.CopyMarked, "--all")
 		s.has("good", "1 3")
 
 		s.emitMarked(5, "now()")
-		s.answers("5", waiting.CopyMarked, "--send")
+		s.answers("5", undelivered.CopyMarked, "--send")
 		s.has("good", "1 3 5")
 		s.waitsAt("")
 		s.command(0, "verify --repair --table public.outbox")
@@ -146,8 +146,8 @@ func TestTheFirstInsertIntoAReplacementWaitsIfItMayBeACopy(t *testing.T) {
 					s.running.Kill()
 					s.PG.Exec("DROP TABLE IF EXISTS outbox_old")
 					s.start()
-					s.answers("1", waiting.CopyReplacement, "")
-					s.answers("3", waiting.CopyReplacement, "--send") // it might be a further batch
+					s.answers("1", undelivered.CopyReplacement, "")
+					s.answers("3", undelivered.CopyReplacement, "--send") // it might be a further batch
 				}
 				s.emit(4, "good")
 				s.has("good", "1 2 3 4")
@@ -168,8 +168,8 @@ func TestTheCopiesOfAMigrationWaitIfAllTablesArePublished(t *testing.T) {
 			INSERT INTO outbox SELECT * FROM outbox_old; DROP TABLE outbox_old`)
 		s.emit(2, "good")
 		s.start()
-		s.answers("1", waiting.CopyReplacement, "")
-		s.answers("2", waiting.CopyReplacement, "--send")
+		s.answers("1", undelivered.CopyReplacement, "")
+		s.answers("2", undelivered.CopyReplacement, "--send")
 		s.has("good", "1 2")
 	})
 }
@@ -206,7 +206,7 @@ func TestRowsInAPartitionOfTheirTransactionWaitBesideADefaultPartition(t *testin
 				s.PG.Exec(c.migration)
 				s.emit(3, "good")
 				if c.waits {
-					s.answers("1", waiting.CopyPartition, "")
+					s.answers("1", undelivered.CopyPartition, "")
 				}
 				s.has("good", "1 2 3")
 			})

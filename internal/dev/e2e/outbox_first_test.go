@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -59,7 +59,7 @@ func TestAFirstStartThatIsKilledKeepsTheOrderOfTheBacklog(t *testing.T) {
 	const aggregates, old, all = 5, 60, 100
 	insert := fmt.Sprintf(`INSERT INTO outbox (event_id, aggregate_id, aggregate_seq, event_type, payload)
 		SELECT gen_random_uuid(), 'a' || a, s, 't', to_jsonb(s) FROM generate_series(%%d, %%d) s, generate_series(1, %d) a ORDER BY s, a`, aggregates)
-	for name, step := range map[string]killpoint.Step{"before the fence": 0, "first checkpoint begun": killpoint.Begun, "first checkpoint committed": killpoint.Committed} {
+	for name, step := range map[string]testhook.Step{"before the fence": 0, "first checkpoint begun": testhook.Begun, "first checkpoint committed": testhook.Committed} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b, w := newKafkaGateFixture(t, outboxSchema+"; "+fmt.Sprintf(insert, 1, old))
@@ -70,9 +70,9 @@ func TestAFirstStartThatIsKilledKeepsTheOrderOfTheBacklog(t *testing.T) {
 			w.on(faultKeyCoordinator, holdFence)
 			spec := ""
 			if step > 0 {
-				spec = killpoint.KillSpec(step, 1)
+				spec = testhook.KillSpec(step, 1)
 			}
-			p := b.startInstance([]string{killpoint.KillEnv + "=" + spec})
+			p := b.startInstance([]string{testhook.KillEnv + "=" + spec})
 			harness.WaitFor(t, "the fence to be held", longTimeout, func() (bool, error) { return w.heldNow() > 0, nil })
 			b.pg.Exec(fmt.Sprintf(insert, old+1, all))
 			if step == 0 {
@@ -230,7 +230,7 @@ func TestABacklogWithOnlyAUUIDGoesByTransactionIDsAndResumes(t *testing.T) {
 	for n := 1; n <= 20; n++ {
 		c.pg.Exec(fmt.Sprintf("INSERT INTO outbox (aggregate_id, payload) SELECT 'a' || a, '%d' FROM generate_series(1, 10) a", n))
 	}
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, 4))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.FirstProduced, 4))
 	c.waitKilled()
 	if n := len(c.kafka.Committed(t, c.name+".events")); n == 0 || n == 200 {
 		t.Fatalf("%d events before the restart, want some", n)
@@ -245,7 +245,7 @@ func TestABacklogResumesInItsOriginalOrder(t *testing.T) {
 	t.Parallel()
 	c := newBacklogScenario(t, "aggregate_seq int", nil)
 	c.pg.Exec(fmt.Sprintf(backlogRows, ", aggregate_seq", ", s"))
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, 3))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.FirstProduced, 3))
 	c.waitKilled()
 	if n := len(c.kafka.Committed(t, c.name+".events")); n == 0 || n == 200 {
 		t.Fatalf("%d events before the restart, want some", n)

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 )
 
 // TestKilledBetweenDeliveryAndMark kills the process at each step of a delivery and of the
@@ -34,10 +34,10 @@ func TestKilledBetweenDeliveryAndMark(t *testing.T) {
 						done <- written{dead, err}
 					}()
 				}
-				steps := []killpoint.Step{killpoint.BatchFilled, killpoint.RecordsAcked, killpoint.CheckpointAcked, killpoint.Committed, killpoint.Confirmed, killpoint.Marking, killpoint.Marked}
+				steps := []testhook.Step{testhook.BatchFilled, testhook.RecordsAcked, testhook.CheckpointAcked, testhook.Committed, testhook.Confirmed, testhook.Marking, testhook.Marked}
 				rand.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 				for i, step := range steps {
-					c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(step, 1+i%3+i/3))
+					c.launch(testhook.KillEnv + "=" + testhook.KillSpec(step, 1+i%3+i/3))
 					c.waitKilled()
 				}
 				for range 3 {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -100,7 +100,7 @@ func TestRowsDeliveredAgainAfterARewindAreMarked(t *testing.T) {
 	if r := c.mustSet("--lsn", back.String()); r.Direction != "backwards" {
 		t.Fatalf("backwards: %+v", r)
 	}
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Marking, 1))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.Marking, 1))
 	c.waitKilled()
 	c.start()
 	c.waitMarked("1,3,5")
@@ -268,7 +268,7 @@ func TestACrashBetweenDeliveryAndMarkRepeatsNothing(t *testing.T) {
 		CREATE TABLE marks (id bigserial PRIMARY KEY, event_id uuid, at timestamptz DEFAULT clock_timestamp());
 		CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO marks (event_id) VALUES (new.event_id); RETURN new; END $$;
 		CREATE TRIGGER note BEFORE UPDATE OF published_at ON outbox FOR EACH ROW EXECUTE FUNCTION note()`, yamlMap{"after": "mark"})
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Marking, 1))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.Marking, 1))
 	c.waitStreaming()
 	c.pg.Exec("BEGIN; INSERT INTO orders VALUES (1);" + c.insertEvent("order-1", 5) + "COMMIT")
 	c.waitKilled()

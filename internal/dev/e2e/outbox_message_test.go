@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -74,7 +74,7 @@ func TestAMessageOutsideOfTransactionsIsAnEventOnce(t *testing.T) {
 			c.waitDelivered()
 			c.stop()
 			c.expectNoWarnings()
-			c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1))
+			c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.Committed, 1))
 		}
 		c.exec(conn, "BEGIN;"+c.emit(false, "outbox", event(n))+"ROLLBACK")
 		if n == 2 {

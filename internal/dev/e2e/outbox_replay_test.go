@@ -8,11 +8,11 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
 
 const (
@@ -65,7 +65,7 @@ func TestKilledAndConcurrentReplaysInPlaceDoubleNoEvent(t *testing.T) {
 		s.expire("good")
 		config := s.config + "batch: {max-records: 2}"
 		// The first delivery has only a checkpoint, so this leaves two events committed, and two in an open transaction.
-		command := []string{killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.CheckpointAcked, 3), harness.Binary(s.t)}
+		command := []string{testhook.KillEnv + "=" + testhook.KillSpec(testhook.CheckpointAcked, 3), harness.Binary(s.t)}
 		command = append(append(command, strings.Fields(replayInPlace)...), "-c", harness.WriteConfig(s.t, config))
 		if code := harness.StartProgram(s.t, "env", nil, command...).Wait(longTimeout); code != -1 {
 			s.t.Fatalf("exit code %d, want a kill", code)

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
@@ -137,7 +137,7 @@ func TestAKilledRepairDoublesNoEvent(t *testing.T) {
 		}
 		sent := 0
 		for batches := 3; sent == 0; batches += 2 { // a start delivers some checkpoints first
-			command := []string{killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, batches), harness.Binary(s.t)}
+			command := []string{testhook.KillEnv + "=" + testhook.KillSpec(testhook.Committed, batches), harness.Binary(s.t)}
 			if s.source == "polling" {
 				command = append(command, "verify", "--repair")
 			} else {

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 )
 
 // eventShop is a connector with the least rights. Another team creates its topics, and "good" exists.
@@ -102,18 +102,18 @@ func (s *eventShop) get(path string) string {
 }
 
 // waitsAt returns once the status names an event, or none for "".
-func (s *eventShop) waitsAt(id string) (event waiting.WaitingEvent) {
+func (s *eventShop) waitsAt(id string) (event undelivered.WaitingEvent) {
 	s.t.Helper()
 	harness.WaitFor(s.t, fmt.Sprintf("the waiting event to be %q", id), longTimeout, func() (bool, error) {
 		var status struct {
-			Event waiting.WaitingEvent `json:"waiting_event"`
+			Event undelivered.WaitingEvent `json:"waiting_event"`
 		}
 		err := json.Unmarshal([]byte(s.get("/status")), &status)
 		event = status.Event
 		switch {
 		case id == "" || event.Token == "":
 			return id == event.Token, err
-		case waiting.IsCopy(event.Reason): // its token names only the transaction, but the log has the id
+		case undelivered.IsCopy(event.Reason): // its token names only the transaction, but the log has the id
 			return slices.ContainsFunc(s.running.Lines(), func(l harness.Line) bool {
 				return l.Field("token") == event.Token && l.Field("event") == id
 			}), err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
@@ -62,7 +62,7 @@ func TestRowsThatWhereLeavesOutAreNoEvents(t *testing.T) {
 	c.expectCommand(3, "public.outbox: 1 DIFFERENCES", "verify", "--table", "public.outbox") // only the dead letter
 
 	// The server resends rows that were left out. A wider where must not turn them into delivered rows.
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Marking, 1))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.Marking, 1))
 	c.insertShared(30)
 	c.waitKilled()
 	where := entry["where"]

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -21,7 +21,7 @@ func TestAKillDoesNotCancelTheNewWalsenderForAnAttachedPartition(t *testing.T) {
 	c.catchUp()
 	c.pg.Exec("CREATE TABLE o2 (LIKE outbox INCLUDING ALL); TRUNCATE o2")
 	c.pg.Exec("ALTER TABLE outbox ATTACH PARTITION o2 FOR VALUES FROM (10) TO (20);" + c.insertEvent("a", 1))
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.Committed, 1))
 	c.waitKilled()
 	c.waitSlotReleased()
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/fold"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // partitionedSQL creates the table # with a row in each of #_1 and #_2, and the empty partition #_3.
@@ -54,7 +54,7 @@ func TestATableIsRepairedExactlyIfItsPartitionsHaveLostRows(t *testing.T) {
 	cp := c.checkpoint()
 	for table := range cases {
 		repaired := slices.ContainsFunc(c.kafka.Committed(t, c.name+".public."+table), func(r *kgo.Record) bool {
-			return string(fold.Header(r, "repair")) == policy.CausePartition
+			return string(fold.Header(r, "repair")) == tablestate.CausePartition
 		})
 		if marks := cp.Members["public."+table].Marks; len(marks) > 0 || repaired != strings.HasPrefix(table, "lost") {
 			t.Errorf("%s is repaired: %t, and has the marks %v", table, repaired, marks)

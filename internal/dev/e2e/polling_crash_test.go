@@ -4,7 +4,7 @@ import (
 	"net/url"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -24,7 +24,7 @@ func TestPollingSendsNoEventThatACrashUndoes(t *testing.T) {
 	c.pg.Exec("CHECKPOINT")
 	pauseWALWriter(t, c.pg)
 	c.pollingFill(1, 2)
-	p := c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1))
+	p := c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.Committed, 1))
 	if code := p.Wait(longTimeout); code != -1 {
 		t.Fatalf("exit code %d: %s", code, p.Stderr())
 	}

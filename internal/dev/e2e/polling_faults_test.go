@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -87,14 +87,14 @@ func TestPollingThroughKillsOfTwoInstances(t *testing.T) {
 	}
 	done := make(chan error, 1)
 	go func() { done <- load.Wait() }()
-	steps := []killpoint.Step{killpoint.Committed, killpoint.FirstProduced, killpoint.BatchFilled, killpoint.Confirmed}
+	steps := []testhook.Step{testhook.Committed, testhook.FirstProduced, testhook.BatchFilled, testhook.Confirmed}
 	kills := 0
 	running := []*harness.Proc{nil, nil}
 	writing := true
 	for n := 0; writing; n++ {
 		for i := range running {
 			if running[i] == nil {
-				running[i] = c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(steps[(n+i)%len(steps)], 1+n%3))
+				running[i] = c.launch(testhook.KillEnv + "=" + testhook.KillSpec(steps[(n+i)%len(steps)], 1+n%3))
 			}
 		}
 		harness.WaitFor(t, "an instance to kill itself", longTimeout, func() (bool, error) {

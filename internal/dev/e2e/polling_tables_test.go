@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -328,7 +328,7 @@ func TestPollingUntilCaughtUp(t *testing.T) {
 	c.catchUp()
 	c.pollingFill(5, 20)
 	c.pg.Exec("INSERT INTO other SELECT * FROM outbox")
-	c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 3))
+	c.launch(testhook.KillEnv + "=" + testhook.KillSpec(testhook.Committed, 3))
 	c.waitKilled()
 	c.catchUp()
 	if left := c.pg.Value("SELECT (SELECT count(*) FROM other) + (" + pollingPending + ")"); left != "0" {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -81,8 +81,8 @@ func TestPollingLosesNothingAndRepeatsABatchPerKill(t *testing.T) {
 	c := newPollingScenario(t, batch)
 	c.pollingFill(20, 30)
 	kills := 0
-	for _, step := range []killpoint.Step{killpoint.BatchFilled, killpoint.FirstProduced, killpoint.Committed, killpoint.Confirmed} {
-		c.launch(killpoint.KillEnv + "=" + killpoint.KillSpec(step, 2))
+	for _, step := range []testhook.Step{testhook.BatchFilled, testhook.FirstProduced, testhook.Committed, testhook.Confirmed} {
+		c.launch(testhook.KillEnv + "=" + testhook.KillSpec(step, 2))
 		c.waitKilled()
 		kills++
 	}

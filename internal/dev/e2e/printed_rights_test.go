@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/command/rights"
+	"github.com/walrelay/walrelay/internal/kafka"
 )
 
 // aclsOfPolicy translates a policy for Amazon MSK, by AWS's table of actions. Each result allows one operation.
@@ -75,13 +75,13 @@ func TestThePrintedPoliciesAndACLsAllowTheSame(t *testing.T) {
 	if len(acls) == 0 || !slices.Equal(policy, acls) {
 		t.Errorf("the policy allows\n%s\nand the ACLs\n%s", strings.Join(policy, "\n"), strings.Join(acls, "\n"))
 	}
-	all := []string{rights.OpRead, rights.OpWrite, rights.OpCreate, rights.OpDelete, rights.OpDescribe, rights.OpDescribeConfigs}
-	for _, n := range []rights.ACLNeed{
+	all := []string{kafka.OpRead, kafka.OpWrite, kafka.OpCreate, kafka.OpDelete, kafka.OpDescribe, kafka.OpDescribeConfigs}
+	for _, n := range []kafka.ACLNeed{
 		{Name: "t", Operations: all},
-		{Name: "id-1", Prefix: "id-", TransactionalID: true, Operations: []string{rights.OpWrite, rights.OpDescribe}},
+		{Name: "id-1", Prefix: "id-", TransactionalID: true, Operations: []string{kafka.OpWrite, kafka.OpDescribe}},
 	} {
 		policy := aclsOfPolicy(u, `{"Statement": [`+n.Statement()+`]}`)
-		if acls := aclsOfScript(u, rights.Principal{User: "u"}.Grant(n)); !slices.Equal(policy, acls) {
+		if acls := aclsOfScript(u, kafka.Principal{User: "u"}.Grant(n)); !slices.Equal(policy, acls) {
 			t.Errorf("the statement for %s allows %q, and the command %q", n, policy, acls)
 		}
 	}
@@ -151,7 +151,7 @@ func TestTheManualNamesEveryActionOfGlue(t *testing.T) {
 	}
 	_, printed, _ := strings.Cut(read("docs/reference/formats.md"), "It needs `glue:")
 	printed, _, _ = strings.Cut("`"+printed, "\n- ")
-	requests := regexp.MustCompile(`\(ctx, "(\w+)"`).FindAllStringSubmatch(read("internal/routing/registry/glue.go"), -1)
+	requests := regexp.MustCompile(`\(ctx, "(\w+)"`).FindAllStringSubmatch(read("router/registry/glue.go"), -1)
 	if len(requests) == 0 {
 		t.Fatal("no request was found")
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 )
 
@@ -85,7 +85,7 @@ func TestRandomWorkloadIsDeliveredExactlyOnceThroughEveryFault(t *testing.T) {
 //test:quick
 func TestKilledAtEachStepOfADelivery(t *testing.T) {
 	t.Parallel()
-	for s := killpoint.Step(1); int(s) <= killpoint.Steps; s++ {
+	for s := testhook.Step(1); int(s) <= testhook.Steps; s++ {
 		t.Run(strings.ReplaceAll(s.String(), " ", "-"), func(t *testing.T) {
 			t.Parallel()
 			seed := drawSeed(t)
@@ -203,7 +203,7 @@ func (r *run) faults() []cdctest.Fault {
 			return "killed and started", r.restart(ctx)
 		}},
 		{Name: "kill at a step", Weight: 6, Do: func(ctx context.Context, rng *rand.Rand) (string, error) {
-			step, n := killpoint.Step(1+rng.IntN(killpoint.Steps)), 1+rng.IntN(8)
+			step, n := testhook.Step(1+rng.IntN(testhook.Steps)), 1+rng.IntN(8)
 			return fmt.Sprintf("killed at passage %d of step %q", n, step), r.killAt(ctx, step, n)
 		}},
 		{Name: "kill while starting", Weight: 2, Do: func(ctx context.Context, rng *rand.Rand) (string, error) {
@@ -246,11 +246,11 @@ func (r *run) faults() []cdctest.Fault {
 
 // killAt runs an instance that kills itself the nth time it reaches step, then starts another. It fails if the step
 // is not reached, because the test would then prove nothing.
-func (r *run) killAt(ctx context.Context, step killpoint.Step, n int) error {
+func (r *run) killAt(ctx context.Context, step testhook.Step, n int) error {
 	if err := r.kill(); err != nil {
 		return err
 	}
-	doomed := r.env.Start(r.t, []string{killpoint.KillEnv + "=" + killpoint.KillSpec(step, n)})
+	doomed := r.env.Start(r.t, []string{testhook.KillEnv + "=" + testhook.KillSpec(step, n)})
 	r.current = doomed
 	wait, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

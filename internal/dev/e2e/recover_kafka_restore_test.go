@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/hosting"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/recovery/resend"
 )
 
@@ -104,7 +104,7 @@ func TestAClusterWithoutTheTablesTopicsGetsTheDeletesOfTheWAL(t *testing.T) {
 				c.expectOutput("recover --accept-kafka --yes", 0, "only the deletes from", "must rebuild its copy")
 			} else {
 				c.deleteTopic(c.checkpointTopic())
-				kill := killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1)
+				kill := testhook.KillEnv + "=" + testhook.KillSpec(testhook.Committed, 1)
 				if code, _, _ := c.commandWith([]string{kill}, "recover", "--accept-kafka", "--yes"); code == 0 {
 					t.Fatal("the command was not killed")
 				}

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/recovery"
 )
@@ -101,7 +101,7 @@ func (c *lostKafka) accept(sent int64) (r recovery.Report) {
 // killAccept kills the command in its nth Kafka transaction. The first one has only a checkpoint.
 func (c *lostKafka) killAccept(n int) {
 	c.t.Helper()
-	kill := killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.CheckpointAcked, n)
+	kill := testhook.KillEnv + "=" + testhook.KillSpec(testhook.CheckpointAcked, n)
 	if code, _, _ := c.commandWith([]string{kill}, "recover", "--accept-kafka", "--yes"); code == 0 {
 		c.t.Fatal("the command was not killed")
 	}

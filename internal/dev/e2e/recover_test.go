@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -187,9 +187,9 @@ func TestARecoveryIsRepeatedAfterAKillAtAnyStep(t *testing.T) {
 			b := startBank(t, []string{"after: keep", "after: " + after})
 			const command = " walrelay recover --yes -c shop-events.yaml"
 			b.PG.CleanupSlots()
-			for _, step := range []killpoint.Step{killpoint.SlotsDropped, killpoint.SlotCreated, killpoint.CheckpointAcked, killpoint.Committed} {
+			for _, step := range []testhook.Step{testhook.SlotsDropped, testhook.SlotCreated, testhook.CheckpointAcked, testhook.Committed} {
 				b.pay(1)
-				b.sh(137, "export "+killpoint.KillEnv+"="+killpoint.KillSpec(step, 1)+";"+command)
+				b.sh(137, "export "+testhook.KillEnv+"="+testhook.KillSpec(step, 1)+";"+command)
 			}
 			b.sh(0, command, "needs no recovery")
 			b.pay(1)

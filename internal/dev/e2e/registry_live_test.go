@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/debeziumserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -74,7 +74,7 @@ func startApicurio(t *testing.T) (url string) {
 		fmt.Sprint("-Dquarkus.http.port=", free.Addr().(*net.TCPAddr).Port), "-Dquarkus.management.port=0",
 		"-jar", filepath.Join(dir, "quarkus-run.jar"))
 	cmd.Stderr = os.Stderr
-	process, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	process, err := pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	failOn(t, err)
 	t.Cleanup(func() { failOn(t, process.End(syscall.SIGKILL, time.Minute)) })
 	url = "http://" + free.Addr().String()

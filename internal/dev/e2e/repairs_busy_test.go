@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tables/audit"
 )
 
 const twoYears = `CREATE TABLE t (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);

@@ -8,8 +8,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 func TestARepairSendsOnlyWhatDiffers(t *testing.T) {
@@ -85,7 +85,7 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 	}
 	control("snapshot --approve", stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable}.In)
 	shows(`"scanned":256`) // the rate holds it there
-	control("snapshot --pause", policy.Scans)
+	control("snapshot --pause", tablestate.Scans)
 	shows(`"state":"paused"`)
 
 	const backends = "SELECT min(pid) FROM pg_stat_activity " +
@@ -99,7 +99,7 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 	shows(`"state":"comparing"`)
 	c.pg.WaitValue("1", "SELECT count(*) FROM aside.before WHERE min = ("+backends+")")
 
-	control("snapshot --cancel", policy.Scans)
+	control("snapshot --cancel", tablestate.Scans)
 	c.pg.WaitValue("0", "SELECT count(min) FROM ("+backends+") b")
 	control("dismiss repair-pending --yes", stale.Undecided.IsPending)
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -80,7 +80,7 @@ func TestRandomRangesAreReplayedAsTheyWereLive(t *testing.T) {
 			if len(want) <= n*replayBatch {
 				t.Fatalf("%d records are too few to be killed in", len(want))
 			}
-			code, _, stderr := s.replay(t, []string{killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.FirstProduced, n)}, args)
+			code, _, stderr := s.replay(t, []string{testhook.KillEnv + "=" + testhook.KillSpec(testhook.FirstProduced, n)}, args)
 			if code != -1 {
 				t.Fatalf("the replay ended with exit code %d instead of killing itself: %s", code, stderr)
 			}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
 
 func TestAReplayWithoutAnEndDoesNotCrossARepair(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -180,7 +180,7 @@ func (c *scenario) loseCheckpoint(rows int) time.Time {
 			}
 		}
 		c.waitSlotReleased()
-		c.commandWith([]string{killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1)}, "run")
+		c.commandWith([]string{testhook.KillEnv + "=" + testhook.KillSpec(testhook.Committed, 1)}, "run")
 	}
 	c.kafka.WaitCommitted(c.t, c.name+".public.t", min(rows, 100))
 	// Kafka cannot be made to lose records, but the copy hides the checkpoint after it.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -43,7 +43,7 @@ func TestRunFromLSNDeliversAgainOnceHoweverOftenItIsStarted(t *testing.T) {
 
 	// Killed during redelivery and restarted until it completes.
 	c.set(yamlMap{"batch": yamlMap{"max-records": 1}})
-	c.runFrom(back, killpoint.KillEnv+"="+killpoint.KillSpec(killpoint.FirstProduced, 2))
+	c.runFrom(back, testhook.KillEnv+"="+testhook.KillSpec(testhook.FirstProduced, 2))
 	c.waitStreaming()
 	c.waitKilled()
 	const done = logmsg.RewindAlreadyDone

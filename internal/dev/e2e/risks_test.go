@@ -15,8 +15,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 )
 
 // riskReport returns what needs attention in the status of p.

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -43,10 +43,10 @@ func TestASignalIsActedOnOnceAcrossKills(t *testing.T) {
 	c.signalRead("public.t", "id = 1")
 	c.signalRead("public.t", "id = 2") // it waits for the first
 	for _, kill := range []string{
-		killpoint.KillSpec(killpoint.CheckpointAcked, 1), killpoint.KillSpec(killpoint.Committed, 1),
-		killpoint.KillSpec(killpoint.Committed, 1), killpoint.KillSpec(killpoint.CheckpointAcked, 2),
+		testhook.KillSpec(testhook.CheckpointAcked, 1), testhook.KillSpec(testhook.Committed, 1),
+		testhook.KillSpec(testhook.Committed, 1), testhook.KillSpec(testhook.CheckpointAcked, 2),
 	} {
-		c.launch(killpoint.KillEnv + "=" + kill)
+		c.launch(testhook.KillEnv + "=" + kill)
 		c.waitKilled()
 		c.waitSlotReleased()
 	}

@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -38,7 +38,7 @@ func TestATableWithoutKeyLosesNoRowWhenKilledAtAnyStep(t *testing.T) {
 		}
 		return nil
 	})
-	for step := killpoint.BatchFilled; step <= killpoint.Confirmed; step++ {
+	for step := testhook.BatchFilled; step <= testhook.Confirmed; step++ {
 		b.killedAt(step, deliveries)
 		if b.progress("public.n") == checkpoint.TableDone {
 			t.Fatalf("%s: the table was read before the kill", step)
@@ -61,7 +61,7 @@ func TestATableWithoutKeyLosesNoRowWhenKilledAtAnyStep(t *testing.T) {
 }
 
 // killedAt runs a connector that kills itself when it reaches a step of a delivery for the nth time.
-func (b *snapshotFixture) killedAt(step killpoint.Step, n int) {
+func (b *snapshotFixture) killedAt(step testhook.Step, n int) {
 	b.t.Helper()
 	text, err := yaml.Marshal(b.config)
 	if err != nil {
@@ -71,7 +71,7 @@ func (b *snapshotFixture) killedAt(step killpoint.Step, n int) {
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		b.t.Fatal(err)
 	}
-	env := killpoint.KillEnv + "=" + killpoint.KillSpec(step, n)
+	env := testhook.KillEnv + "=" + testhook.KillSpec(step, n)
 	p := harness.StartProgram(b.t, "env", nil, env, harness.Binary(b.t), "run", "-c", file)
 	if code := p.Wait(snapshotTimeout); code != -1 {
 		b.t.Fatalf("exit code %d at step %s, want the connector to kill itself", code, step)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -211,7 +211,7 @@ func TestATableWithoutKeyIsReadInOnePieceBesideItsChanges(t *testing.T) {
 		b := newSnapshotFixture(t, sql)
 		b.set("snapshot.chunk-rows", 100)
 		b.set("batch.max-records", 100)
-		b.killedAt(killpoint.Confirmed, 20)
+		b.killedAt(testhook.Confirmed, 20)
 		before := len(b.kafka.Committed(t, b.topic("n")))
 		whole := b.progress("public.n") == "done"
 		w := write(b)

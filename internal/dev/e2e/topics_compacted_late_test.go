@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/walrelay/walrelay/internal/detect/content"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tables/content"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // compactedTopic returns what Kafka's cleaner leaves of a topic: the last value of each key that is not deleted.
@@ -92,7 +92,7 @@ func TestATopicThatBecomesCompactedEndsEqual(t *testing.T) {
 			c.start()
 			harness.WaitFor(c.t, "two waits", harness.DefaultTimeout, func() (bool, error) {
 				members := c.checkpoint().Members
-				return policy.NeedsApproval(members["public.aged"]) && policy.NeedsApproval(members["public.emptied"]), nil
+				return tablestate.NeedsApproval(members["public.aged"]) && tablestate.NeedsApproval(members["public.emptied"]), nil
 			})
 			c.expectOutput("snapshot --table aged --table emptied --approve", 0)
 		}},

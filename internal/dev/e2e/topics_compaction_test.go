@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -53,7 +53,7 @@ func TestCompactedTopicsKeepWholeRows(t *testing.T) {
 	r.SQL(`BEGIN; SAVEPOINT s; UPDATE orders SET n = 1 WHERE id = 2; RELEASE s; UPDATE orders SET id = 5 WHERE id = 4;
 		UPDATE orders SET n = 1 WHERE id = 3; COMMIT;
 		ALTER TABLE orders SET (fillfactor = 90); UPDATE orders SET n = 2 WHERE id = 3`)
-	r.sh(0, "! "+killpoint.KillEnv+"="+killpoint.KillSpec(killpoint.Committed, 2)+" "+catchUp)
+	r.sh(0, "! "+testhook.KillEnv+"="+testhook.KillSpec(testhook.Committed, 2)+" "+catchUp)
 	r.sh(0, catchUp)
 	compacted := func() map[string]string {
 		last := map[string]string{}
@@ -112,7 +112,7 @@ func TestARestartSendsOnlyTheIncompleteRowsOfATableWithAMaskedKey(t *testing.T) 
 			b.set("source.columns", map[string]any{"public.users": map[string]any{"mask": map[string]string{"email": "sha256"}}})
 			b.untilCaughtUp()
 			b.pg.Exec("UPDATE users SET n = 1 WHERE email = '1'")
-			b.killedAt(killpoint.Committed, 1)
+			b.killedAt(testhook.Committed, 1)
 			b.untilCaughtUp()
 			records := b.kafka.Committed(t, b.topic("users"))
 			whole := slices.ContainsFunc(records, func(r *kgo.Record) bool { return len(r.Value) > 6400 && strings.Contains(string(r.Value), `"n":1`) })

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/fold"
-	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/tables/sweep"
 )
 
 // newShards returns connectors with one prefix, whose names end in a, b and so on. Each has its own database.
@@ -42,7 +42,7 @@ func (c *scenario) wantLiveKeys(prefix, topic, want string) {
 			c.t.Errorf("a truncate: %s", r.Value)
 		}
 		if delete(live, string(r.Key)); r.Value != nil {
-			live[string(r.Key)] = strings.TrimPrefix(string(fold.Header(r, sharing.SharingHeader)), prefix+"_")
+			live[string(r.Key)] = strings.TrimPrefix(string(fold.Header(r, extras.SharingHeader)), prefix+"_")
 		}
 	}
 	counts := map[string]int{}

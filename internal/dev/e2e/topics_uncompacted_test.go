@@ -11,7 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/dev/hosting"
-	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
 
 var compactCommand = regexp.MustCompile(`kafka-configs.sh .*compaction.lag.ms=\d+,delete.retention.ms=\d+'?`)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tables/audit"
 )
 
 // waitAuditOf waits until the audit's summary of a table has a text.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -74,7 +74,7 @@ func TestARowThatEntersAFilterGetsItsLargeValue(t *testing.T) {
 	b.untilCaughtUp()
 	b.pg.Exec("BEGIN; SAVEPOINT s; UPDATE posts SET live = true; COMMIT")
 	b.pg.Exec("UPDATE posts SET v = 1 WHERE id = 2; UPDATE posts SET live = false WHERE id = 3")
-	b.killedAt(killpoint.Committed, 1) // the inserts are delivered, and their keys are only in the checkpoint
+	b.killedAt(testhook.Committed, 1) // the inserts are delivered, and their keys are only in the checkpoint
 	p := b.stream()
 	b.waitTable(p, "public.posts", allRows)
 	log := b.deliveredLog(p)

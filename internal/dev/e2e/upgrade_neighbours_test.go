@@ -9,7 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tables/sweep"
 )
 
 func TestASecondSenderIsRefusedBesideARunningRelease(t *testing.T) {

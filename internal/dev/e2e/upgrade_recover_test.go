@@ -3,7 +3,7 @@ package e2e
 import (
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 )
 
 // smallBatches is the edit with which a gap of 100 rows takes ten Kafka transactions.
@@ -17,16 +17,16 @@ func smallEventBatches() []string {
 }
 
 // killAt runs a command until it reaches a step for the n-th time.
-func (b *releasedBank) killAt(binary string, step killpoint.Step, n int, command string) {
+func (b *releasedBank) killAt(binary string, step testhook.Step, n int, command string) {
 	b.t.Helper()
-	b.shWith(binary, 137, "export "+killpoint.KillEnv+"="+killpoint.KillSpec(step, n)+"; "+command)
+	b.shWith(binary, 137, "export "+testhook.KillEnv+"="+testhook.KillSpec(step, n)+"; "+command)
 }
 
 // sendPart kills a connector after it has sent a part of a gap that has at least 90 records.
 func (b *releasedBank) sendPart(binary, file, topic string) {
 	b.t.Helper()
 	before := len(b.Kafka.Committed(b.t, topic))
-	b.killAt(binary, killpoint.FirstProduced, 4, "walrelay run --until-caught-up -c "+file)
+	b.killAt(binary, testhook.FirstProduced, 4, "walrelay run --until-caught-up -c "+file)
 	if sent := len(b.Kafka.WaitCommitted(b.t, topic, before+1)) - before; sent >= 90 {
 		b.t.Fatalf("%d records are sent, so nothing was interrupted", sent)
 	}
@@ -36,7 +36,7 @@ func (b *releasedBank) sendPart(binary, file, topic string) {
 func (b *releasedBank) leaveUnmarked(binary string) {
 	b.t.Helper()
 	b.pay(1)
-	b.killAt(binary, killpoint.Marking, 1, "walrelay run --until-caught-up -c shop-events.yaml")
+	b.killAt(binary, testhook.Marking, 1, "walrelay run --until-caught-up -c shop-events.yaml")
 }
 
 // Such a checkpoint lacks evidence that later releases store for a recovery.

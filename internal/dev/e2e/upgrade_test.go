@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -104,7 +104,7 @@ func (u *upgrade) run0110() {
 }
 
 // killOld runs a command of the earlier release until it reaches a step for the n-th time.
-func (u *upgrade) killOld(step killpoint.Step, n int, command string, args ...string) {
+func (u *upgrade) killOld(step testhook.Step, n int, command string, args ...string) {
 	u.t.Helper()
 	config := filepath.Join(u.t.TempDir(), "walrelay.yaml")
 	text, err := json.Marshal(u.config)
@@ -114,7 +114,7 @@ func (u *upgrade) killOld(step killpoint.Step, n int, command string, args ...st
 	if err != nil {
 		u.t.Fatal(err)
 	}
-	args = append([]string{killpoint.KillEnv + "=" + killpoint.KillSpec(step, n), u.old, command, "-c", config}, args...)
+	args = append([]string{testhook.KillEnv + "=" + testhook.KillSpec(step, n), u.old, command, "-c", config}, args...)
 	if code := harness.StartProgram(u.t, "env", nil, args...).Wait(longTimeout); code != -1 {
 		u.t.Fatalf("exit code %d, want a kill at %q", code, step)
 	}
@@ -152,7 +152,7 @@ func upgradeInCutTransaction(u *upgrade) {
 	u.set("batch.max-records", 100)
 	u.runOld()
 	u.pg.Exec(`INSERT INTO t SELECT generate_series(1, 2000)`)
-	u.killOld(killpoint.Committed, 5, "run")
+	u.killOld(testhook.Committed, 5, "run")
 	u.expectPart(u.topic("t"), 2000)
 	u.save()
 	u.untilCaughtUp()
@@ -163,7 +163,7 @@ func upgradeInSnapshot(u *upgrade) {
 	u.set("snapshot.chunk-rows", 100)
 	u.set("batch.max-records", 100)
 	u.pg.Exec(`INSERT INTO t SELECT generate_series(1, 3000)`)
-	u.killOld(killpoint.FirstProduced, 6, "run") // commits without rows do not count, and a slow start has many
+	u.killOld(testhook.FirstProduced, 6, "run") // commits without rows do not count, and a slow start has many
 	u.expectPart(u.topic("t"), 3000)
 	u.save()
 	u.untilCaughtUp()
@@ -179,7 +179,7 @@ func upgradeWithUnmarkedRows(u *upgrade) {
 	u.runOld()
 	u.pg.Exec(`INSERT INTO outbox (aggregate_type, aggregate_id, payload)
 		SELECT 'order', i % 7, jsonb_build_object('n', i) FROM generate_series(1, 300) i`)
-	u.killOld(killpoint.Marking, 1, "run")
+	u.killOld(testhook.Marking, 1, "run")
 	u.kafka.WaitCommitted(u.t, topic, 300)
 	if n := u.pg.Value(unmarked); n != "300" {
 		u.t.Fatalf("%s delivered rows are unmarked, want 300", n)
@@ -249,7 +249,7 @@ func upgradeInReplay(u *upgrade) {
 	u.stop(p)
 	prefix := "again_" + u.name
 	args := []string{"--from-lsn", from, "--topic-prefix", prefix}
-	u.killOld(killpoint.Committed, 4, "replay", args...)
+	u.killOld(testhook.Committed, 4, "replay", args...)
 	u.expectPart(prefix+".public.t", 1000)
 	topics, err := kadm.NewClient(u.kafka.Client(u.t)).ListTopics(u.t.Context())
 	if err != nil {

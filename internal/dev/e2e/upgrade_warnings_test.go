@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/tablestate"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // newReleasedScenario creates a scenario that a release runs, until its upgrade.

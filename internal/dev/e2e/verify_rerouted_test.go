@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tables/audit"
 )
 
 // changeOutbox delivers two events with each of the entries in turn, and leaves the connector running with the last.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/fold"
-	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/tables/audit"
 )
 
 // Each table ends with the row 2 alone, while its topic also has the row 1.

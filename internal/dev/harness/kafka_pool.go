@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
 )
 
@@ -18,7 +18,7 @@ import (
 type pooledBroker struct {
 	*kafkaserver.Cluster
 	advertised string
-	port       child.Ports // keeps that address between tests
+	port       pgserver.Ports // keeps that address between tests
 }
 
 func startPooledBroker() (*pooledBroker, error) {

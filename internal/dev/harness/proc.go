@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 // shownLines is how much of a process's log a failed test prints.
@@ -26,7 +26,7 @@ type Proc struct {
 
 	t       testing.TB
 	name    string
-	process *child.Child
+	process *pgserver.Child
 	log     *logBuffer
 	stdout  *lockedBuffer
 }
@@ -55,7 +55,7 @@ func StartProgram(t testing.TB, program string, config any, args ...string) *Pro
 	cmd.Dir = t.TempDir()
 	cmd.Stdout, cmd.Stderr = p.stdout, p.log
 	var err error
-	if p.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL); err != nil {
+	if p.process, err = pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.cleanup)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 // PoolerOptions configure PgBouncer.
@@ -28,8 +28,8 @@ type PoolerOptions struct {
 // Pooler is a running PgBouncer.
 type Pooler struct {
 	addr, dir string
-	ports     child.Ports
-	process   *child.Child
+	ports     pgserver.Ports
+	process   *pgserver.Child
 }
 
 // StartPooler returns once PgBouncer accepts connections. The caller must Close it.
@@ -88,7 +88,7 @@ func (p *Pooler) launch(ctx context.Context) error {
 	}
 	defer log.Close() // the process has a descriptor of its own
 	cmd.Stdout, cmd.Stderr = log, log
-	if p.process, err = child.StartChild(cmd, as, syscall.SIGKILL); err != nil {
+	if p.process, err = pgserver.StartChild(cmd, as, syscall.SIGKILL); err != nil {
 		return err
 	}
 	for !strings.Contains(p.Log(), "process up") {
@@ -103,17 +103,17 @@ func (p *Pooler) launch(ctx context.Context) error {
 }
 
 // unprivileged returns the user for PgBouncer, which refuses to run as root.
-func unprivileged() (child.ChildUser, error) {
+func unprivileged() (pgserver.ChildUser, error) {
 	if os.Getuid() != 0 {
-		return child.ChildUser{}, nil
+		return pgserver.ChildUser{}, nil
 	}
 	nobody, err := user.Lookup("nobody")
 	if err != nil {
-		return child.ChildUser{}, err
+		return pgserver.ChildUser{}, err
 	}
 	uid, uidErr := strconv.ParseUint(nobody.Uid, 10, 32)
 	gid, gidErr := strconv.ParseUint(nobody.Gid, 10, 32)
-	return child.ChildUser{UID: uint32(uid), GID: uint32(gid), Set: true}, errors.Join(uidErr, gidErr)
+	return pgserver.ChildUser{UID: uint32(uid), GID: uint32(gid), Set: true}, errors.Join(uidErr, gidErr)
 }
 
 // Addr returns host:port for clients.

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 )
 
 const (
@@ -69,7 +69,7 @@ type Cluster struct {
 	dir     string
 	libs    string
 	nodes   []*node
-	ports   child.Ports
+	ports   pgserver.Ports
 	network *network // nil unless Options.Isolated
 
 	brokerFlags []string // for the JVM
@@ -80,7 +80,7 @@ type node struct {
 	host                      string // for the other nodes
 	client, internal, control int    // ports
 	properties, data, logFile string
-	process                   *child.Child
+	process                   *pgserver.Child
 }
 
 // Start formats and starts a cluster in a temporary directory and returns once every node serves requests. The caller
@@ -267,7 +267,7 @@ func (c *Cluster) launch(n *node) error {
 		cmd = c.network.command(n.id, cmd.Args...)
 	}
 	cmd.Stdout, cmd.Stderr = log, log
-	n.process, err = child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	n.process, err = pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		return fmt.Errorf("start Kafka's node %d: %w", n.id, err)
 	}

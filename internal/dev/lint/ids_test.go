@@ -67,7 +67,7 @@ type compiledPackage struct {
 // usedIDs returns every constant of the type problem.ID in the product, with one place where it is used.
 func usedIDs(t *testing.T, root string) map[string]string {
 	cmd := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles,Imports",
-		"./internal/command/check", "./internal/relay", "./internal/polling")
+		"./internal/command/check", "./internal/relay", "./internal/relay/polling")
 	cmd.Dir, cmd.Stderr = root, os.Stderr
 	out, err := cmd.Output()
 	if err != nil {

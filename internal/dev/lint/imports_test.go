@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -47,14 +48,14 @@ func mustList(t *testing.T, root string) []pkg {
 			t.Fatal(err)
 		}
 		p := pkg{path: relative(listed.ImportPath)}
-		for _, path := range listed.Imports {
-			p.imports = append(p.imports, relative(path))
+		for _, imported := range listed.Imports {
+			p.imports = append(p.imports, relative(imported))
 		}
 		pkgs = append(pkgs, p)
 	}
 }
 
-func relative(path string) string { return strings.TrimPrefix(path, module+"/") }
+func relative(p string) string { return strings.TrimPrefix(p, module+"/") }
 
 func TestImports(t *testing.T) {
 	pkgs := mustList(t, mustRoot(t))
@@ -71,7 +72,7 @@ func TestImportRulesBite(t *testing.T) {
 	pgconn, kgo := "github.com/jackc/pgx/v5/pgconn", "github.com/twmb/franz-go/pkg/kgo"
 	allowed := []pkg{
 		{"cmd/walrelay", []string{"internal/relay", "internal/config", "internal/command/demo"}},
-		{"internal/relay", []string{"router", "snapshot", "replication", "checkpoint", "internal/kafka", "internal/observe/admin"}},
+		{"internal/relay", []string{"router", "snapshot", "replication", "checkpoint", "internal/kafka", "internal/relay/admin"}},
 		{"router", []string{"router/format", "router/outbox", "replication", "checkpoint"}},
 		{"router/format", []string{"replication"}},
 		{"snapshot", []string{pgconn, "replication", "checkpoint"}},
@@ -79,7 +80,7 @@ func TestImportRulesBite(t *testing.T) {
 		{"internal/kafka", []string{kgo, "checkpoint", "router"}},
 		{"internal/outbox", []string{kgo, pgconn, "router", "replication"}},
 		{"internal/dev/harness", []string{kgo, pgconn, "internal/command/demo/pgserver"}},
-		{"internal/command/newthing", []string{"internal/relay/anchor", "internal/survey"}},
+		{"internal/command/newthing", []string{"internal/relay/anchor", "internal/tables/survey"}},
 	}
 	if got := checkImports(allowed); len(got) > 0 {
 		t.Errorf("allowed, yet complained about: %v", got)
@@ -112,21 +113,31 @@ func TestImportRulesBite(t *testing.T) {
 		{"cmd/walrelay", []string{"internal/command/demo/pgserver"}},
 		{"internal/command/verify", []string{"internal/command/demo"}},
 		{"internal/kafka", []string{"github.com/twmb/franz-go/pkg/kfake"}},
-		{"internal/command/verify", []string{"internal/connector/credentials"}},
-		{"internal/capture", []string{"internal/command/verify"}},
-		{"internal/repair", []string{"internal/verify"}},
-		{"internal/capture", []string{"internal/verify"}},
-		{"internal/outbox", []string{"internal/capture"}},
-		{"internal/routing", []string{"internal/detect/content"}},
-		{"internal/survey", []string{"internal/capture"}},
-		{"internal/detect/membership", []string{"internal/repair"}},
-		{"internal/repair", []string{"internal/detect/membership"}},
-		{"internal/tablestate", []string{"internal/detect/membership"}},
-		{"internal/tablestate/policy", []string{"internal/detect/membership"}},
-		{"internal/fold", []string{"internal/tablestate/stale"}},
-		{"internal/command/check", []string{"internal/wiring"}},
-		{"internal/polling", []string{"internal/relay"}},
+		{"internal/command/verify", []string{"internal/command/credentials"}},
+		{"internal/tables/capture", []string{"internal/command/verify"}},
+		{"internal/tables/repair", []string{"internal/tables/verify"}},
+		{"internal/tables/capture", []string{"internal/tables/verify"}},
+		{"internal/outbox", []string{"internal/tables/capture"}},
+		{"router/lookup", []string{"internal/tables/content"}},
+		{"internal/tables/survey", []string{"internal/tables/capture"}},
+		{"internal/tables/membership", []string{"internal/tables/repair"}},
+		{"internal/tables/repair", []string{"internal/tables/membership"}},
+		{"internal/tables/tablestate", []string{"internal/tables/membership"}},
+		{"internal/tables/stale", []string{"internal/tables/membership"}},
+		{"internal/kafka/fold", []string{"internal/tables/stale"}},
+		{"internal/command/check", []string{"internal/command/wiring"}},
+		{"internal/relay/polling", []string{"internal/relay"}},
 		{"internal/command/demo", []string{"internal/dev/harness"}},
+		{"router", []string{"router/lookup"}},
+		{"router/lookup", []string{"internal/kafka"}},
+		{"internal/kafka", []string{"router/lookup"}},
+		{"internal/kafka", []string{"internal/kafka/fold"}},
+		{"internal/config", []string{"internal/postgres"}},
+		{"internal/connector", []string{"internal/outbox"}},
+		{"internal/outbox", []string{"internal/tables/stale"}},
+		{"internal/relay/admin", []string{kgo}},
+		{"internal/relay/admin", []string{"internal/tables/tablestate"}},
+		{"internal/tables/newthing", []string{"fmt"}},
 		{"internal/newthing", []string{"fmt"}},
 		{"stray", []string{"fmt"}},
 	} {
@@ -136,8 +147,15 @@ func TestImportRulesBite(t *testing.T) {
 	}
 }
 
-// layer is a folder's place in the direction of imports. A package imports from its own folder and from lower layers,
-// so folders that share a layer do not import each other. forbidden has further rules.
+// folders has the folders of the product, the lowest first. A package imports only from its own and from lower ones.
+var folders = []string{
+	"internal/base", "checkpoint", "internal/config", "internal/postgres", "replication", "snapshot", "router",
+	"internal/kafka", "internal/connector", "internal/outbox", "internal/tables", "internal/recovery", "internal/relay",
+	"internal/command", "cmd",
+}
+
+// layer is a finer order, which also holds inside a folder. A package imports from its own layer and from lower ones.
+// forbidden has further rules.
 type layer int
 
 const (
@@ -146,16 +164,17 @@ const (
 	stored           // checkpoint
 	support          // configuration and PostgreSQL's sessions; independent of the pipeline
 	source           // replication
-	transform        // snapshot and router
+	transform        // snapshot, and the router's core
 	sink             // internal/kafka
-	observing        // what an operator sees
 	folding          // reads a topic by key
 	deciding         // remembers the state of a table, and decides what it needs
-	routing          // creates routers
+	lookingUp        // finds out what the router's callbacks return
 	detecting        // notices that a topic may differ from its table
 	repairing        // makes the topic equal again
-	marking          // the rows of outboxes
 	connecting       // what every command needs
+	observing        // what an operator sees
+	marking          // the rows of outboxes
+	owning           // the other connectors of a database
 	surveying        // which tables are captured
 	capturing        // the Coordinator
 	verifying        // compares tables with topics
@@ -167,37 +186,53 @@ const (
 	command
 )
 
-// layers has every folder at the top level and under internal.
+// separate has the layers whose parts do not import each other.
+var separate = []layer{support, transform, loop}
+
+// layers has the parts of the tree. A part is a package with those below it that have no row of their own.
 var layers = map[string]layer{
-	"internal/base":       leaf,
-	"checkpoint":          stored,
-	"internal/advise":     support,
-	"internal/config":     support,
-	"internal/pgsession":  support,
-	"replication":         source,
-	"router":              transform,
-	"snapshot":            transform,
-	"internal/kafka":      sink,
-	"internal/observe":    observing,
-	"internal/fold":       folding,
-	"internal/tablestate": deciding,
-	"internal/routing":    routing,
-	"internal/detect":     detecting,
-	"internal/repair":     repairing,
-	"internal/outbox":     marking,
-	"internal/connector":  connecting,
-	"internal/survey":     surveying,
-	"internal/capture":    capturing,
-	"internal/verify":     verifying,
-	"internal/recovery":   recovering,
-	"internal/polling":    loop,
-	"internal/relay":      loop,
-	"internal/command":    job,
-	"internal/wiring":     wiring,
-	"internal/dev":        testAid,
-	"cmd":                 command,
-	"deploy":              command,
-	"examples":            command,
+	"internal/base":                leaf,
+	"checkpoint":                   stored,
+	"checkpoint/advise":            support,
+	"internal/config":              support,
+	"internal/postgres":            support,
+	"replication":                  source,
+	"router":                       transform,
+	"snapshot":                     transform,
+	"internal/kafka":               sink,
+	"internal/kafka/fold":          folding,
+	"internal/connector/gapstate":  deciding,
+	"internal/tables/stale":        deciding,
+	"internal/tables/tablestate":   deciding,
+	"router/bindings":              lookingUp,
+	"router/lineage":               lookingUp,
+	"router/lookup":                lookingUp,
+	"router/registry":              lookingUp,
+	"internal/tables/content":      detecting,
+	"internal/tables/membership":   detecting,
+	"internal/tables/partitions":   detecting,
+	"internal/tables/audit":        repairing,
+	"internal/tables/repair":       repairing,
+	"internal/tables/sweep":        repairing,
+	"internal/connector":           connecting,
+	"internal/command/credentials": connecting,
+	"internal/relay/admin":         observing,
+	"internal/relay/tracing":       observing,
+	"internal/outbox":              marking,
+	"internal/outbox/ownership":    owning,
+	"internal/tables/guard":        surveying,
+	"internal/tables/survey":       surveying,
+	"internal/tables/capture":      capturing,
+	"internal/tables/verify":       verifying,
+	"internal/recovery":            recovering,
+	"internal/relay":               loop,
+	"internal/relay/polling":       loop,
+	"internal/command":             job,
+	"internal/command/wiring":      wiring,
+	"internal/dev":                 testAid,
+	"cmd":                          command,
+	"deploy":                       command,
+	"examples":                     command,
 }
 
 const (
@@ -205,16 +240,25 @@ const (
 	sandbox = "internal/command/sandbox" // walrelay dev
 )
 
-// treeOf returns the folder that decides p's layer, such as router for router/outbox.
-func treeOf(p string) string {
-	parts := strings.Split(p, "/")
-	if parts[0] == "internal" && len(parts) > 1 {
-		return "internal/" + parts[1]
+// partOf returns the row of layers that applies to p, such as router for router/outbox, or ".".
+func partOf(p string) string {
+	for layers[p] == unknown && p != "." {
+		p = path.Dir(p)
 	}
-	return parts[0]
+	return p
 }
 
-func layerOf(p string) layer { return layers[treeOf(p)] }
+func layerOf(p string) layer { return layers[partOf(p)] }
+
+// heightOf returns the index of p's folder in folders. The examples, and all else outside them, stand above.
+func heightOf(p string) int {
+	for i, folder := range folders {
+		if p == folder || strings.HasPrefix(p, folder+"/") {
+			return i
+		}
+	}
+	return len(folders)
+}
 
 func inDemo(p string) bool { return p == demo || strings.HasPrefix(p, demo+"/") }
 
@@ -227,7 +271,7 @@ func checkImports(pkgs []pkg) []string {
 			}
 		}
 		if layerOf(p.path) == unknown {
-			complaints = append(complaints, p.path+" has no layer: move it into one of the folders under internal")
+			complaints = append(complaints, p.path+" has no layer: move it into one of the folders, or give it a row in layers")
 		}
 	}
 	return complaints
@@ -236,12 +280,12 @@ func checkImports(pkgs []pkg) []string {
 // forbidden returns why p must not import another package, or "" if it may.
 func forbidden(p, imported string) string {
 	from, to := layerOf(p), layerOf(imported)
-	isComponent := folding <= from && from <= recovering // shared by the running connector and the commands
-	mayUseClients := isComponent || from == job || treeOf(p) == "examples" ||
-		p == "internal/polling" || p == "internal/relay/anchor"
+	isComponent := folding <= from && from <= recovering && from != observing // shared by the running connector and the commands
+	mayUseClients := isComponent || from == job || partOf(p) == "examples" ||
+		p == "internal/relay/polling" || p == "internal/relay/anchor"
 	switch {
-	case imported == "internal/connector/credentials" && p != "cmd/walrelay" && from != wiring:
-		return "the cloud libraries are large; take callbacks from internal/wiring"
+	case imported == "internal/command/credentials" && p != "cmd/walrelay" && from != wiring:
+		return "the cloud libraries are large; take callbacks from internal/command/wiring"
 	case from == testAid:
 	case to == testAid:
 		return "internal/dev is never in the binary"
@@ -256,32 +300,36 @@ func forbidden(p, imported string) string {
 			return "in the pipeline, only internal/kafka connects to Kafka"
 		}
 	case isPostgresClient(imported):
-		// internal/config only parses the connection string, and internal/pgsession only sets up connections of others.
+		// internal/config only parses the connection string, and internal/postgres only sets up connections of others.
 		if !mayUseClients && p != "replication" && p != "snapshot" && from != support {
 			return "in the pipeline, only replication and snapshot connect to PostgreSQL"
 		}
-	case treeOf(p) == "router" && slices.Contains([]string{"net", "net/http", "os", "internal/base/connect"}, imported):
-		return "the router does no I/O"
-	case from == repairing && imported == "internal/detect/membership":
-		return "repair learns what was noticed from internal/tablestate"
+	case partOf(p) == "router" && slices.Contains([]string{"net", "net/http", "os", "internal/base/connect"}, imported):
+		return "the router's core does no I/O"
+	case from == repairing && imported == "internal/tables/membership":
+		return "repair learns what was noticed from internal/tables/tablestate"
 	case to == unknown: // not ours
 	case from == leaf:
 		return "it imports nothing of ours"
-	case treeOf(p) == treeOf(imported):
+	case partOf(p) == partOf(imported):
 	case from == job && imported == "internal/relay":
 		return "commands run beside the relay, not on top of it"
-	case to >= from:
+	case from == observing && to > sink && imported != "internal/connector":
+		return "what an operator sees comes as values and callbacks"
+	case to > from, to == from && slices.Contains(separate, from):
 		return "imports point to lower layers only (see layers)"
+	case heightOf(imported) > heightOf(p):
+		return "imports point to lower folders only (see folders)"
 	}
 	return ""
 }
 
-func isKafkaClient(path string) bool {
-	return strings.HasPrefix(path, "github.com/twmb/franz-go") && !strings.HasSuffix(path, "/kmsg") && !strings.HasSuffix(path, "/kerr")
+func isKafkaClient(p string) bool {
+	return strings.HasPrefix(p, "github.com/twmb/franz-go") && !strings.HasSuffix(p, "/kmsg") && !strings.HasSuffix(p, "/kerr")
 }
 
 // isPostgresClient matches packages that open connections. Value and message codecs are unrestricted.
-func isPostgresClient(path string) bool {
-	return path == "github.com/jackc/pgx/v5" || strings.HasPrefix(path, "github.com/jackc/pgx/v5/pgconn") ||
-		strings.HasPrefix(path, "github.com/jackc/pgx/v5/pgxpool")
+func isPostgresClient(p string) bool {
+	return p == "github.com/jackc/pgx/v5" || strings.HasPrefix(p, "github.com/jackc/pgx/v5/pgconn") ||
+		strings.HasPrefix(p, "github.com/jackc/pgx/v5/pgxpool")
 }

@@ -9,23 +9,17 @@ import (
 	"testing"
 )
 
-// Every part of capture uses marks and member states, and so do verify, routing and the commands.
-func TestMarksAndMemberStatesStandBelowThePipeline(t *testing.T) {
-	highest := map[string]layer{"internal/tablestate/stale": source, "internal/tablestate/memberstate": stored}
-	for _, p := range mustList(t, mustRoot(t)) {
-		limit, limited := highest[p.path]
-		if !limited {
-			continue
-		}
-		delete(highest, p.path)
-		for _, imported := range p.imports {
-			if layerOf(imported) > limit {
-				t.Errorf("%s must not import %s", p.path, imported)
-			}
-		}
+// Every part of capture uses marks, and so do verify and the commands.
+func TestMarksStandBelowThePipeline(t *testing.T) {
+	pkgs := mustList(t, mustRoot(t))
+	i := slices.IndexFunc(pkgs, func(p pkg) bool { return p.path == "internal/tables/stale" })
+	if i < 0 {
+		t.Fatal("package stale not found")
 	}
-	if len(highest) > 0 {
-		t.Errorf("packages not found: %v", highest)
+	for _, imported := range pkgs[i].imports {
+		if layerOf(imported) > source {
+			t.Errorf("%s must not import %s", pkgs[i].path, imported)
+		}
 	}
 }
 
@@ -48,7 +42,7 @@ func TestOnlyPackageStaleHandlesTheReasonsOfMarks(t *testing.T) {
 		}
 	}
 	slices.Sort(folders)
-	if folders = slices.Compact(folders); !slices.Equal(folders, []string{"checkpoint", "internal/tablestate/stale"}) {
+	if folders = slices.Compact(folders); !slices.Equal(folders, []string{"checkpoint", "internal/tables/stale"}) {
 		t.Errorf("StaleMark.Reason is handled in %v; use stale.Mark and stale.Parse", folders)
 	}
 }

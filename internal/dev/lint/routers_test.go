@@ -10,7 +10,7 @@ import (
 )
 
 // A router that is wired by hand may lack a callback that hides columns, and nothing else would notice.
-func TestOnlyPackageRoutingCreatesRouters(t *testing.T) {
+func TestOnlyPackageConnectorCreatesRouters(t *testing.T) {
 	root := mustRoot(t)
 	var callers []string
 	for _, file := range mustFiles(t, root) {
@@ -25,7 +25,7 @@ func TestOnlyPackageRoutingCreatesRouters(t *testing.T) {
 			callers = append(callers, file)
 		}
 	}
-	if !slices.Equal(callers, []string{"internal/routing/routing.go"}) {
-		t.Errorf("router.NewRouter is called in %v; use routing.NewRouter or routing.NewStaticRouter", callers)
+	if !slices.Equal(callers, []string{"internal/connector/router.go"}) {
+		t.Errorf("router.NewRouter is called in %v; use connector.NewRouter or connector.NewStaticRouter", callers)
 	}
 }

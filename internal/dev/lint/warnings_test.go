@@ -151,7 +151,7 @@ func TestEveryIDWithAClassIsListed(t *testing.T) {
 
 // accept could not end a warning without a class.
 func TestEveryWarningOfTheSurveyHasAClass(t *testing.T) {
-	files, err := filepath.Glob(filepath.Join(mustRoot(t), "internal/survey/*.go"))
+	files, err := filepath.Glob(filepath.Join(mustRoot(t), "internal/tables/survey/*.go"))
 	if err != nil {
 		t.Fatal(err)
 	}

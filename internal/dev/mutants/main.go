@@ -39,9 +39,8 @@ func stages(b bug) []stage {
 	}
 	return []stage{
 		{"unit", "-short " + pkg},
-		{"unit", "-short ./internal/relay ./internal/capture/... ./internal/survey/... ./internal/repair/... " +
-			"./internal/detect/... ./internal/tablestate/... ./internal/fold ./internal/routing/... " +
-			"./internal/verify/... ./router"},
+		{"unit", "-short ./internal/relay ./internal/tables/... ./internal/connector/... ./internal/kafka/fold " +
+			"./checkpoint ./router/..."},
 		{"simulation", "-run TestSimulation$ ./internal/relay"},
 		{"torture", "-run TestFixedWorlds ./internal/dev/torture"},
 	}

@@ -9,9 +9,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // repairWatch counts the catalog polls after which walrelay must know of everything that has happened to a table.
@@ -244,9 +243,9 @@ func (t *table) stateIn(cp checkpoint.Checkpoint) (marks []checkpoint.StaleMark,
 	for _, name := range names {
 		m := cp.Members[name]
 		progress, read := cp.Tables[m.OID]
-		captured := memberstate.StateOf(m) == memberstate.MemberProven // a member that is only Named is not scheduled yet
+		captured := checkpoint.StateOf(m) == checkpoint.MemberProven // a member that is only Named is not scheduled yet
 		reading := read && progress.State != checkpoint.TableDone
-		if !captured || reading || m.Repair != nil || policy.InDoubt(m) {
+		if !captured || reading || m.Repair != nil || tablestate.InDoubt(m) {
 			return nil, false
 		}
 		marks = append(marks, m.Marks...)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
@@ -193,7 +193,7 @@ func (w *world) interruptRepair(d dice, args []string) {
 	var log output
 	var env []string
 	if w.polling { // the command sends them itself
-		env = []string{killpoint.KillEnv + "=" + killpoint.KillSpec(killpoint.Committed, 1)}
+		env = []string{testhook.KillEnv + "=" + testhook.KillSpec(testhook.Committed, 1)}
 	}
 	p := w.walrelay(&log, env, args...)
 	w.wait(patience, func() bool { return !p.Running() || bytes.Contains(log.bytes(), []byte("to send the undelivered")) })

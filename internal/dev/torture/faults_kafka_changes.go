@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
@@ -322,8 +322,8 @@ func (w *world) oldestWAL() checkpoint.LSN {
 // acceptKafka runs the command until it succeeds. The first attempt is mostly killed, and afterKill follows that.
 func (w *world) acceptKafka(d dice, afterKill func()) {
 	if d.chance(70) {
-		step := killpoint.KillSpec(pick(d, killpoint.CheckpointAcked, killpoint.Committed), d.between(1, 3))
-		if w.runAcceptKafka(killpoint.KillEnv+"="+step) == -1 {
+		step := testhook.KillSpec(pick(d, testhook.CheckpointAcked, testhook.Committed), d.between(1, 3))
+		if w.runAcceptKafka(testhook.KillEnv+"="+step) == -1 {
 			w.killedAcceptance = true
 			afterKill()
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 )
 
 // operatorFaults are the commands with which an operator decides about a table, checks it, or delivers it again.

@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/testhook"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
@@ -52,16 +52,16 @@ func kill(w *world, d dice) bool {
 
 // killAtStep has an instance kill itself between two effects of a delivery.
 func killAtStep(w *world, d dice) bool {
-	steps := killpoint.Steps
+	steps := testhook.Steps
 	if w.outbox != nil && w.outbox.pending != "" {
-		steps = killpoint.AllSteps
+		steps = testhook.AllSteps
 	}
 	w.killAll()
 	w.write(2)
 	if d.chance(50) && w.delivered != 0 { // so that the batch has snapshot rows
 		requestSnapshot(w, d)
 	}
-	in := w.startUntilStep(killpoint.Step(d.between(1, steps)), d.between(1, 3))
+	in := w.startUntilStep(testhook.Step(d.between(1, steps)), d.between(1, 3))
 	w.poll(patience, func() bool { return !in.Running() })
 	return !w.kill(in)
 }
@@ -75,7 +75,7 @@ func makesPasses(p *plan) bool {
 // killAfterBacklog has an instance kill itself between a catch-up pass and the next session.
 func killAfterBacklog(w *world, d dice) bool {
 	w.killAll()
-	in := w.startUntilStep(pick(d, killpoint.BacklogClosed, killpoint.RestartMoved), 1)
+	in := w.startUntilStep(pick(d, testhook.BacklogClosed, testhook.RestartMoved), 1)
 	w.poll(patience, func() bool {
 		// A pass begins only while the instance streams, and at a commit that enough flushed WAL follows.
 		if in.status().Phase == "streaming" {
@@ -87,9 +87,9 @@ func killAfterBacklog(w *world, d dice) bool {
 }
 
 // startUntilStep starts an instance that kills itself when it reaches step for the nth time.
-func (w *world) startUntilStep(step killpoint.Step, n int) *instance {
+func (w *world) startUntilStep(step testhook.Step, n int) *instance {
 	w.mayExit = func(in *instance) bool { return in.ExitCode() == -1 }
-	return w.start([]string{killpoint.KillEnv + "=" + killpoint.KillSpec(step, n)})
+	return w.start([]string{testhook.KillEnv + "=" + testhook.KillSpec(step, n)})
 }
 
 func terminate(w *world, _ dice) bool {

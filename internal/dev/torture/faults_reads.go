@@ -7,7 +7,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
 // document is a value of 32 kB. Two of them fill the smallest chunk, and a record with both of a change's rows still
@@ -64,7 +63,7 @@ func readUnderLoad(w *world, d dice) bool {
 // from world.checkpoint.
 func lacksRead(cp checkpoint.Checkpoint, table string, asked time.Time) bool {
 	m := cp.Members[table]
-	if memberstate.StateOf(m) != memberstate.MemberProven {
+	if checkpoint.StateOf(m) != checkpoint.MemberProven {
 		return false
 	}
 	p, known := cp.Tables[m.OID]

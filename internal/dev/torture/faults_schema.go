@@ -304,7 +304,7 @@ func replaceTable(w *world, d dice) bool {
 	w.sometimesStopped(d)
 	t, interim := w.victim(d, replaceable), fmt.Sprint("copy", w.unique())
 	w.losesName(t)
-	if t.wasFull { // the old table's last changes then have no key: see internal/capture/LIMITS.md
+	if t.wasFull { // the old table's last changes then have no key: see internal/tables/capture/LIMITS.md
 		w.mayLackKeys(t)
 	}
 	w.quietly(func() {

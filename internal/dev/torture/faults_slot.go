@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/testhook"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 )
 
 // slotLoss is a way to lose the connector's slot.
@@ -59,7 +59,7 @@ func (l slotLoss) inject(w *world, d dice) bool {
 	}
 	if armed {
 		w.killAll()
-		w.startUntilStep(pick(d, killpoint.SlotsDropped, killpoint.SlotCreated), 1)
+		w.startUntilStep(pick(d, testhook.SlotsDropped, testhook.SlotCreated), 1)
 	}
 	if !w.catchUp() {
 		return false
@@ -152,9 +152,9 @@ func (w *world) holdOff(d dice) (resume func(), killed bool) {
 
 // killInDelivery leaves an open Kafka transaction, or delivered rows without their marks.
 func (w *world) killInDelivery(d dice) {
-	step := pick(d, killpoint.CheckpointAcked, killpoint.Committed)
+	step := pick(d, testhook.CheckpointAcked, testhook.Committed)
 	if w.outbox != nil && w.outbox.pending != "" && d.chance(70) {
-		step = killpoint.Marking
+		step = testhook.Marking
 	}
 	mayExit := w.mayExit
 	w.killAll()
@@ -276,9 +276,9 @@ func (w *world) needsNoPerson(s gapstate.State) bool {
 func (w *world) recoverByCommand(d dice) {
 	restarts := d.chance(50)
 	if d.chance(70) {
-		step := pick(d, killpoint.SlotsDropped, killpoint.SlotCreated, killpoint.SlotCreated, killpoint.CheckpointAcked,
-			killpoint.Committed)
-		code := w.runRecover(restarts, killpoint.KillEnv+"="+killpoint.KillSpec(step, 1))
+		step := pick(d, testhook.SlotsDropped, testhook.SlotCreated, testhook.SlotCreated, testhook.CheckpointAcked,
+			testhook.Committed)
+		code := w.runRecover(restarts, testhook.KillEnv+"="+testhook.KillSpec(step, 1))
 		w.killedRecovery = w.killedRecovery || code == -1
 		w.keepWriting()
 	}

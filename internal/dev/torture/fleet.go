@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -62,7 +62,7 @@ func (s status) takesForCopy(t *table) bool {
 
 // instance is a process of "walrelay run".
 type instance struct {
-	*child.Child
+	*pgserver.Child
 	log    output
 	admin  string
 	paused bool
@@ -125,7 +125,7 @@ func (w *world) binary() string {
 	return w.rig.binary
 }
 
-func (w *world) walrelay(log *output, env []string, args ...string) *child.Child {
+func (w *world) walrelay(log *output, env []string, args ...string) *pgserver.Child {
 	if !slices.Contains(args, "-c") {
 		args = append(args, "-c", w.configFile())
 	}
@@ -137,7 +137,7 @@ func (w *world) walrelay(log *output, env []string, args ...string) *child.Child
 	}
 	cmd.Stdout = io.MultiWriter(log, &w.output, &w.diary)
 	cmd.Stderr = cmd.Stdout
-	p, err := child.StartChild(cmd, child.ChildUser{}, syscall.SIGKILL)
+	p, err := pgserver.StartChild(cmd, pgserver.ChildUser{}, syscall.SIGKILL)
 	if err != nil {
 		panic(fmt.Sprintf("the program was there when the run began: %v", err))
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 )
 
 // The values of spec.Layout. Each is a way in which the outboxes of many teams differ from the tutorial's.
@@ -161,7 +161,7 @@ func (w *world) awaitCapture(o *outbox) bool {
 		w.replenish()
 		cp, err := w.checkpoint()
 		m := cp.Members[o.table]
-		return err == nil && m.Outbox && memberstate.IsCaptured(m)
+		return err == nil && m.Outbox && checkpoint.IsCaptured(m)
 	}) && w.catchUp()
 }
 
@@ -185,7 +185,7 @@ func expireEvents(w *world, _ dice) bool {
 		cut, _ := earlier.Lookup(end.Topic, end.Partition) // 0 for a partition that was empty
 		cuts.AddOffset(end.Topic, end.Partition, min(cut.At, end.At-1), -1)
 	})
-	aged := time.Now().Add(2 * evidence.ClockMargin)
+	aged := time.Now().Add(2 * absent.ClockMargin)
 	w.awaitPolls(2)
 	w.poll(patience, func() bool { return time.Now().After(aged) })
 	w.catchUp()

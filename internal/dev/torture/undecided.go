@@ -6,9 +6,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
-	"github.com/walrelay/walrelay/internal/repair/sweep"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/internal/tables/sweep"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 )
 
 // approveAllUndecided is for a verdict right after a fault, when closeAllowances has not answered yet.
@@ -38,7 +38,7 @@ func (w *world) approveUndecided(t *table, cp checkpoint.Checkpoint) (busy bool)
 			t.mirrored = !w.requestRead(t, "--replace") // its truncate is the connector's own
 			busy = true
 		}
-		if !t.isNamed(name) || !policy.NeedsApproval(m) {
+		if !t.isNamed(name) || !tablestate.NeedsApproval(m) {
 			continue
 		}
 		undecided := hasCause && stale.Undecided.IsPending(m)
@@ -46,7 +46,7 @@ func (w *world) approveUndecided(t *table, cp checkpoint.Checkpoint) (busy bool)
 		failed := stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed}.In(m)
 		// The repair of a truncated partition follows its comparison, which waits if the table is above the limit.
 		removalWaits := limited && stale.RemovalDoubt.IsPending(m)
-		// See "Who wrote a key" in internal/capture/DESIGN.md.
+		// See "Who wrote a key" in internal/tables/capture/DESIGN.md.
 		unproven := t.mirrored && !w.namesConnector() && stale.DeletesWait.IsPending(m)
 		// See "walrelay cannot tell whether a partition has lost rows" in docs/how-to/migrations.md.
 		mayKeep := t.shape == partitioned && w.get("source.dropped-partitions", "") == "" && stale.DeletesWait.IsPending(m)

@@ -9,7 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
-	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 )
 
 // A lost slot may cost an event only under three conditions:

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"os"
 
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/topicname"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/checkpoint/advise"
+	"github.com/walrelay/walrelay/internal/base/naming"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/outbox"
 )
@@ -30,7 +30,7 @@ type Pattern string
 
 // PatternOf returns the Pattern of the outbox schema.table.
 func PatternOf(o router.Options, entry *outbox.Options, schema, table string) Pattern {
-	return Pattern(entry.TopicGlob(o.Prefix, topicname.TopicSegment(schema), topicname.TopicSegment(table)))
+	return Pattern(entry.TopicGlob(o.Prefix, naming.TopicSegment(schema), naming.TopicSegment(table)))
 }
 
 // IsFixed reports whether all events have the same topic.

@@ -12,13 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/base/sharing"
-	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/routing/registry"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/registry"
 )
 
 // A page ends at either limit. Each page reads the topics of its events once.
@@ -222,6 +222,6 @@ func EventID(r *kgo.Record) string {
 
 // isForeign reports whether a record in a shared topic names another connector.
 func isForeign(r *kgo.Record, connector string) bool {
-	source := fold.Header(r, sharing.SharingHeader)
+	source := fold.Header(r, extras.SharingHeader)
 	return source != nil && !bytes.HasPrefix(source, []byte(connector+"."))
 }

@@ -16,8 +16,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/pgsession"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -70,7 +69,7 @@ func (f *Finder) openSource(ctx context.Context, outbox string) (s *source, err 
 		}
 		return s, nil
 	}
-	if err := pgsession.Do(ctx, f.Conn, func() error { return f.describe(ctx, s, outbox) }); err != nil {
+	if err := postgres.Do(ctx, f.Conn, func() error { return f.describe(ctx, s, outbox) }); err != nil {
 		return nil, err
 	}
 	p, known := f.Checkpoint.Tables[s.rel.OID]
@@ -91,7 +90,7 @@ var ErrBeingRead error = &checkpoint.Refusal{
 	Remedy: "repeat the command when walrelay status shows no read of it",
 }
 
-// Together is pertable.ReadTogether for some outboxes. It also looks up their names at once.
+// Together is postgres.ReadTogether for some outboxes. It also looks up their names at once.
 func (f *Finder) Together(ctx context.Context, outboxes []string) (end func(), _ error) {
 	named, err := replication.Named(ctx, f.Conn, outboxes)
 	if err != nil {
@@ -100,7 +99,7 @@ func (f *Finder) Together(ctx context.Context, outboxes []string) (end func(), _
 	for _, outbox := range outboxes {
 		named[outbox] = cmp.Or(named[outbox], f.Checkpoint.Members[outbox].OID)
 	}
-	outer, endReads := f.oids, pertable.ReadTogether(f.Conn, slices.Collect(maps.Values(named)))
+	outer, endReads := f.oids, postgres.ReadTogether(f.Conn, slices.Collect(maps.Values(named)))
 	f.oids = named
 	return func() {
 		endReads()
@@ -125,7 +124,7 @@ func (f *Finder) describe(ctx context.Context, s *source, outbox string) error {
 	if s.rel = described[oid]; s.rel == nil || f.Router.OutboxEntry(s.rel) == nil {
 		return errNoEntry
 	}
-	err = pertable.QueryTable(ctx, f.Conn, "SELECT relkind = 'p' FROM pg_catalog.pg_class WHERE oid = $1", oid).Scan(&s.partitioned)
+	err = postgres.QueryTable(ctx, f.Conn, "SELECT relkind = 'p' FROM pg_catalog.pg_class WHERE oid = $1", oid).Scan(&s.partitioned)
 	if err != nil {
 		return fmt.Errorf("look up outbox %s: %w", outbox, err)
 	}
@@ -245,7 +244,7 @@ func (s *source) readRow(ctx context.Context, l *letter) ([][]byte, error) {
 	}
 	sql, _ := s.selectSQL(strings.Join(conditions, " AND "))
 	sql += " LIMIT 2"
-	rows, err := pgsession.Get(ctx, s.conn, func() ([][][]byte, error) {
+	rows, err := postgres.Get(ctx, s.conn, func() ([][][]byte, error) {
 		result := s.conn.PgConn().ExecParams(ctx, sql, arguments, nil, nil, nil).Read()
 		return result.Rows, result.Err
 	})

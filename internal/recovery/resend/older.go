@@ -15,13 +15,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -78,7 +78,7 @@ type scan struct {
 
 	found   *Outbox
 	rows    *undelivered.Rows
-	filled  evidence.FilledTimes
+	filled  absent.FilledTimes
 	letters map[string]bool // nil until a row needs them
 	batch   *router.Batch
 }
@@ -123,7 +123,7 @@ func (s *scan) read(ctx context.Context) (err error) {
 		return err
 	}
 	created, isPending := "NULL", "false"
-	if table.After != outbox.AfterKeep {
+	if table.After != connector.AfterKeep {
 		isPending = table.NotPublished()
 	}
 	if table.Created != "" {
@@ -174,7 +174,7 @@ func (s *scan) recentSQL(ctx context.Context, table *outbox.Table, created strin
 	var conditions []string
 	if !since.IsZero() {
 		recent := notBeforeSQL(created, since)
-		if table.After != outbox.AfterKeep && table.Pending != "" && s.Began.IsZero() {
+		if table.After != connector.AfterKeep && table.Pending != "" && s.Began.IsZero() {
 			recent = "(" + recent + " OR " + table.Pending + ")"
 		}
 		conditions = append(conditions, recent)

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/tables/verify"
 )
 
 // topic is what a topic shows about the events that it lacks. The positions of its records show nothing by themselves:

@@ -11,14 +11,13 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/connector/cut"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/routing"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
-	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/lineage"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // walk is one pass over the events in the WAL. It routes them as the connector would.
@@ -80,7 +79,7 @@ func (w *walk) read(ctx context.Context, from, until checkpoint.LSN) error {
 	if err := w.openRouter(ctx, stream); err != nil {
 		return err
 	}
-	var cursor cut.CutCursor
+	var cursor replication.CutCursor
 	for {
 		ev, err := stream.Next(ctx)
 		switch {
@@ -90,7 +89,7 @@ func (w *walk) read(ctx context.Context, from, until checkpoint.LSN) error {
 			ev.Kind == replication.KindProgress && ev.LSN >= until:
 			return nil
 		case ev.Kind == replication.KindBegin:
-			cursor = cut.NewCutCursor(ev.Txn, w.o.Delivered)
+			cursor = replication.NewCutCursor(ev.Txn, w.o.Delivered)
 		case ev.Kind == replication.KindCommit:
 			w.onEnd(checkpoint.Position{LSN: ev.Txn.EndLSN, CommitLSN: ev.Txn.CommitLSN, CommitTime: ev.Txn.CommitTime})
 		case ev.Kind != replication.KindChange:
@@ -158,13 +157,13 @@ func (w *walk) openRouter(ctx context.Context, stream *replication.Stream) error
 	if _, err := lookup.Bind(ctx, wal.Conn, &o, wal.Live.Bindings.Clone(), 0); err != nil {
 		return err
 	}
-	in := routing.RouterInput{Options: o, Topics: w.topics, Lookup: wal.Lookup, Checkpoint: wal.Live}
+	in := connector.RouterInput{Options: o, Topics: w.topics, Lookup: wal.Lookup, Checkpoint: wal.Live}
 	in.Lineage = lineage.New(wal.Spec.Lineage(), wal.Live)
-	var source *routing.RouterStream
+	var source *connector.RouterStream
 	if stream != nil {
-		source = &routing.RouterStream{Source: stream, Logger: zerolog.Nop()}
+		source = &connector.RouterStream{Source: stream, Logger: zerolog.Nop()}
 	}
-	r, err := routing.NewRouter(ctx, in, source)
+	r, err := connector.NewRouter(ctx, in, source)
 	if err != nil {
 		return err
 	}
@@ -198,7 +197,7 @@ func (w *walk) route(ctx context.Context, c *replication.Change, b *router.Batch
 func (w *walk) addTopic(ctx context.Context, name string, c *replication.Change) error {
 	o := w.o.WAL.Spec
 	spec := o.Topics.Uncompacted()
-	if entry := routing.OutboxOf(w.router, o.Router, c); entry != nil && name != o.Router.DeadLetterTopic {
+	if entry := connector.OutboxOf(w.router, o.Router, c); entry != nil && name != o.Router.DeadLetterTopic {
 		spec = o.Topics.ForEvents(entry)
 	}
 	if !w.dryRun {

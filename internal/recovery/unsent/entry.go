@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
 )
 

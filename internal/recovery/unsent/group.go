@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
 	absence "github.com/walrelay/walrelay/internal/outbox/absent"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -85,7 +85,7 @@ func (g *Group) Add(ctx context.Context, name string) (_ *Search, err error) {
 func (g *Group) checkAccess(ctx context.Context, table uint32) (err error) {
 	conn := g.o.Finder.Conn
 	if !slices.Contains(g.asked, table) {
-		g.asked = append(pertable.TablesReadTogether(conn), table)
+		g.asked = append(postgres.TablesReadTogether(conn), table)
 		if g.refused, err = snapshot.Access(ctx, conn, g.asked); err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (g *Group) judgeScans(ctx context.Context) error {
 			alone = append(alone, s)
 		}
 	}
-	end := pertable.ReadTogether(g.o.Finder.Conn, g.OIDs())
+	end := postgres.ReadTogether(g.o.Finder.Conn, g.OIDs())
 	err := judgeEach(ctx, together)
 	end()
 	if err != nil {

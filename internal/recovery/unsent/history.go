@@ -11,12 +11,13 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
-	"github.com/walrelay/walrelay/internal/tablestate"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
+	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/router"
-	"github.com/walrelay/walrelay/snapshot/plan"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // readHistory sets s.history, and s.tests, from the checkpoint and the configuration.
@@ -39,14 +40,14 @@ func (s *Search) readHistory(ctx context.Context) (err error) {
 	case slices.Contains(state.BeganEmpty, member.OID):
 	case !s.o.Snapshot.ReadsOutbox(s.Name):
 		h.skippedUntil = latest(h.skippedUntil, began)
-	case glob.Value(s.o.Snapshot.Outbox, s.Name) != plan.BacklogAll:
+	case glob.Value(s.o.Snapshot.Outbox, s.Name) != snapshot.BacklogAll:
 		h.began = began
 	}
-	h.skipsMarked = s.Table.After != outbox.AfterKeep || glob.Value(s.o.Router.SkipsMarked, s.Name) ||
+	h.skipsMarked = s.Table.After != connector.AfterKeep || glob.Value(s.o.Router.SkipsMarked, s.Name) ||
 		member.HasLeftOutMarked()
 	h.mayBeRestored = s.o.MayBeRestored
 	if s.typeOf(s.Table.Created) != pgtype.TimestamptzOID {
-		h.slack = evidence.MaxZoneOffset
+		h.slack = absent.MaxZoneOffset
 	}
 	isPending, err := s.pendingSQL(ctx, member)
 	if err != nil {
@@ -69,7 +70,7 @@ func entriesSince(state gapstate.State, o router.Options, lastSent time.Time) ti
 // pendingSQL returns the condition for the flag pending.
 func (s *Search) pendingSQL(ctx context.Context, member checkpoint.Member) (string, error) {
 	cp, isUnmarked := s.o.Checkpoint, cmp.Or(s.Table.Pending, "true")
-	if s.Table.After == outbox.AfterKeep {
+	if s.Table.After == connector.AfterKeep {
 		return "false", nil
 	}
 	if cp.After == nil && cp.Tables[member.OID].Unpublished == outbox.BeginsAgain { // no start has followed a move
@@ -105,7 +106,7 @@ func (s *Search) owedSQL(member checkpoint.Member) string {
 			s.history.readBegan = latest(p.Began, s.o.State.Moved)
 		}
 	}
-	switch sendsAll := glob.Value(s.o.Snapshot.Outbox, s.Name) == plan.BacklogAll; {
+	switch sendsAll := glob.Value(s.o.Snapshot.Outbox, s.Name) == snapshot.BacklogAll; {
 	case p.Unpublished == outbox.BeginsSelected:
 		return s.o.State.Selected[member.OID].SQL()
 	case p.Request != nil: // the rows of a time without a publication, which their marks show
@@ -138,7 +139,7 @@ func (h *history) learnZone(created, written time.Time) {
 	const zoneStep = 15 * time.Minute
 	ahead := created.Sub(written)
 	offset := ahead.Round(zoneStep)
-	if h.slack > 0 && offset.Abs() <= evidence.MaxZoneOffset && (ahead-offset).Abs() < time.Minute {
+	if h.slack > 0 && offset.Abs() <= absent.MaxZoneOffset && (ahead-offset).Abs() < time.Minute {
 		h.offset, h.slack = offset, 0
 	}
 }

@@ -3,7 +3,7 @@ package unsent
 import (
 	"time"
 
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
 
 // recordIndex has the records of one part of a Spill.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 )
 
 const (
-	clockMargin = evidence.ClockMargin
+	clockMargin = absent.ClockMargin
 	// longestTransaction is how long before its commit a row may have got its time.
 	longestTransaction = time.Hour
 )
@@ -64,7 +64,7 @@ func (r row) is(f rowFlags) bool { return r.flags&f != 0 }
 
 // topic is what a topic still has.
 type topic struct {
-	evidence.Retention
+	absent.Retention
 	name   string
 	number int  // of its topicLog
 	whole  bool // it is uncut, and has never been deleted
@@ -80,7 +80,7 @@ type history struct {
 	// horizonAt is the time of the horizon of oldXmin. exactHorizon means that the gap begins about then.
 	horizonAt    time.Time
 	exactHorizon bool
-	youth        evidence.Youth // what a later xmin shows
+	youth        absent.Youth // what a later xmin shows
 	// A row from before skippedUntil may have been left out on purpose. One from before entriesSince may have become
 	// another event. Each is zero for none.
 	skippedUntil, entriesSince time.Time
@@ -179,7 +179,7 @@ func (h history) isUnsentWithoutTime(r row, t topic) bool {
 	if r.follows && t.Uncut {
 		return true
 	}
-	return h.exactHorizon && h.youth == evidence.Proved && h.withinRetention(t, h.horizonAt)
+	return h.exactHorizon && h.youth == absent.Proved && h.withinRetention(t, h.horizonAt)
 }
 
 // hasSentAll reports whether each unmarked row before the gap has become the event that it would become today.

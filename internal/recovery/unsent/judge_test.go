@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 )
 
 func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
@@ -13,7 +13,7 @@ func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
 	at := func(d time.Duration, flags rowFlags) row { return row{created: last.Add(d), flags: flags | unmarked} }
 	with := func(r row, m match) row { r.match, r.written = m, last; return r }
 	since := func(first, complete time.Time, keeps time.Duration) topic {
-		return topic{Retention: evidence.Retention{First: first, Complete: complete, Keeps: keeps}}
+		return topic{Retention: absent.Retention{First: first, Complete: complete, Keeps: keeps}}
 	}
 	unknownID := since(last.Add(-day), last.Add(-day), 0)
 	unknownID.Uncut = true
@@ -21,7 +21,7 @@ func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
 	aged := since(last.Add(-7*day), last.Add(-6*day), 7*day)
 	emptied, recreated := since(now, now, 7*day), since(now, now, 0)
 	partly, purged := since(aged.First, now, 7*day), since(last.Add(-5*time.Minute), now, 7*day)
-	compacted := topic{Retention: evidence.Retention{Compacted: true}}
+	compacted := topic{Retention: absent.Retention{Compacted: true}}
 	follows := func(r row) row { r.follows = true; return r }
 	exact, skips := history{exactHorizon: true}, history{skippedUntil: last.Add(-time.Minute)}
 	for name, tt := range map[string]struct {
@@ -63,12 +63,12 @@ func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
 		"with a lost event's id":            {history{}, with(at(time.Minute, 0), similar), aged, send},
 		"like a lost event":                 {history{mayBeRestored: true}, with(at(time.Minute, 0), equal), aged, unjudged},
 		"marked by another sender":          {history{skipsMarked: true}, row{created: last.Add(time.Minute)}, whole, unjudged},
-		"in an unknown zone":                {history{slack: evidence.MaxZoneOffset}, at(-8*time.Hour, 0), aged, send},
-		"the same, with an empty topic":     {history{slack: evidence.MaxZoneOffset}, at(8*time.Hour, 0), emptied, unjudged},
+		"in an unknown zone":                {history{slack: absent.MaxZoneOffset}, at(-8*time.Hour, 0), aged, send},
+		"the same, with an empty topic":     {history{slack: absent.MaxZoneOffset}, at(8*time.Hour, 0), emptied, unjudged},
 		"no time":                           {history{}, row{flags: unmarked}, whole, send},
 		"no time, and retention":            {exact, row{flags: unmarked}, aged, unjudged},
 		"no time, and an old xmin":          {exact, row{flags: unmarked | oldXmin}, aged, settled},
-		"no time, and no update":            {history{exactHorizon: true, youth: evidence.Proved}, row{flags: unmarked}, aged, send},
+		"no time, and no update":            {history{exactHorizon: true, youth: absent.Proved}, row{flags: unmarked}, aged, send},
 		"no time, and a young xmin":         {exact, row{flags: unmarked, youngXmin: true}, aged, likely},
 		"the same, and scrubbed":            {exact, row{flags: unmarked, youngXmin: true, match: similar}, aged, unjudged},
 		"the same, and marked":              {history{skipsMarked: true}, row{youngXmin: true}, aged, settled},
@@ -92,10 +92,10 @@ func TestTheZoneOfATimeIsLearnedOnlyFromAPromptDelivery(t *testing.T) {
 	written := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	for ahead, want := range map[time.Duration]history{
 		5*time.Hour + 30*time.Minute - time.Second: {offset: 5*time.Hour + 30*time.Minute},
-		-7 * time.Minute: {slack: evidence.MaxZoneOffset},
-		-48 * time.Hour:  {slack: evidence.MaxZoneOffset},
+		-7 * time.Minute: {slack: absent.MaxZoneOffset},
+		-48 * time.Hour:  {slack: absent.MaxZoneOffset},
 	} {
-		h := history{slack: evidence.MaxZoneOffset}
+		h := history{slack: absent.MaxZoneOffset}
 		if h.learnZone(written.Add(ahead), written); h != want {
 			t.Errorf("%s ahead: offset %s and slack %s", ahead, h.offset, h.slack)
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/fold"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 )
 
@@ -34,7 +34,7 @@ type logName struct {
 
 // topicLog is what the read of a topic has found, whichever outbox asks.
 type topicLog struct {
-	evidence.Retention
+	absent.Retention
 	number   int   // counted from 1
 	err      error // that has ended the read
 	whole    bool  // as in topic
@@ -83,7 +83,7 @@ func (l *logs) read(ctx context.Context, t *topicLog, name string, rows *undeliv
 		t.Uncut, t.whole = isNew, isNew && o.State.Entries != ""
 		return nil
 	}
-	facts := evidence.TopicFacts{Start: start, Firsts: map[int32]time.Time{}}
+	facts := absent.TopicFacts{Start: start, Firsts: map[int32]time.Time{}}
 	err = o.Finder.Reader.Read(ctx, name, start, ends[name], func(r *kgo.Record) error {
 		_, hasFirst := facts.Firsts[r.Partition]
 		if !hasFirst {

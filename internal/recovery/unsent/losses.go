@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/pgsession/pertable"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -22,9 +22,9 @@ func (s *Search) Purged(ctx context.Context) (string, error) {
 	switch {
 	case wasKnown && !s.o.Foreign && s.Table.OID != member.OID:
 		return "another table has taken its name", nil
-	case s.Table.After == outbox.AfterDelete && slices.Contains(s.o.State.Transient, s.Name):
+	case s.Table.After == connector.AfterDelete && slices.Contains(s.o.State.Transient, s.Name):
 		return "the application deletes its rows before the connector does", nil
-	case s.Table.After == outbox.AfterDelete: // the connector itself has deleted those rows
+	case s.Table.After == connector.AfterDelete: // the connector itself has deleted those rows
 	case s.Rows == 0:
 		if unused, err := s.isUnused(ctx); unused || err != nil {
 			return "", err
@@ -43,7 +43,7 @@ func (s *Search) Purged(ctx context.Context) (string, error) {
 // isUnused reports whether the outbox has never had a row. Only a vacuum or a rewrite can shorten its file. The
 // statistics show a vacuum of deleted rows, but a failover resets them.
 func (s *Search) isUnused(ctx context.Context) (unused bool, _ error) {
-	err := pertable.QueryTable(ctx, s.o.Finder.Conn, `
+	err := postgres.QueryTable(ctx, s.o.Finder.Conn, `
 SELECT relfilenode = oid AND pg_catalog.pg_relation_size(oid) = 0
    AND (reltuples < 0 OR $2 AND pg_catalog.pg_stat_get_tuples_inserted(oid) = 0)
   FROM pg_catalog.pg_class WHERE oid = $1`, s.Table.OID, s.o.SameServer).Scan(&unused)
@@ -61,7 +61,7 @@ func (s *Search) RepeatedIDs(ctx context.Context) (string, error) {
 	}
 	var sequence string
 	var last *int64
-	err := pertable.QueryTable(ctx, conn, `
+	err := postgres.QueryTable(ctx, conn, `
 SELECT coalesce(s, ''), CASE WHEN pg_catalog.has_sequence_privilege(s, 'SELECT, USAGE')
        THEN coalesce(pg_catalog.pg_sequence_last_value(s::regclass), 0) END
   FROM pg_catalog.pg_get_serial_sequence($1::regclass::text, $2) s`, s.Table.OID, s.Table.EventID).Scan(&sequence, &last)
@@ -69,7 +69,7 @@ SELECT coalesce(s, ''), CASE WHEN pg_catalog.has_sequence_privilege(s, 'SELECT, 
 		return "", fmt.Errorf("look up the sequence of %s: %w", s.Name, err)
 	}
 	// Without the right to read the sequence, the rows show how far it is. The connector deletes those of after: delete.
-	if last == nil && sequence != "" && s.Table.After != outbox.AfterDelete {
+	if last == nil && sequence != "" && s.Table.After != connector.AfterDelete {
 		query := "SELECT pg_catalog.max(" + columnSQL(s.Table.EventID) + ")::int8 FROM " + s.Table.SQL()
 		if err := conn.QueryRow(ctx, query).Scan(&last); err != nil {
 			return "", fmt.Errorf("find the highest id of %s: %w", s.Name, err)

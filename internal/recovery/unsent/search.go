@@ -14,12 +14,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
 	absence "github.com/walrelay/walrelay/internal/outbox/absent"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -73,7 +72,7 @@ type Search struct {
 	holes              int64 // see Group.countHoles
 
 	tests     []string // the SQL conditions of rowFlags
-	filled    evidence.FilledTimes
+	filled    absence.FilledTimes
 	horizon   checkpoint.XID // of the flag oldXmin; 0 for none
 	landmarks landmarks
 	markedTo  checkpoint.LSN // the rows of earlier commits have their marks
@@ -112,7 +111,7 @@ func (s *Search) describe(ctx context.Context) (err error) {
 	if err := s.Table.ReadSerial(ctx, f.Conn); err != nil {
 		return err
 	}
-	if s.Table.After != outbox.AfterKeep {
+	if s.Table.After != connector.AfterKeep {
 		if s.Target, err = outbox.NewTarget(ctx, f.Conn, s.Table); err != nil {
 			return err
 		}
@@ -124,7 +123,7 @@ func (s *Search) describe(ctx context.Context) (err error) {
 	entry := f.Router.OutboxEntry(rel)
 	s.possibleTopics = slices.Concat(absence.PossibleTopics(s.o.Checkpoint, s.o.Router, entry, rel.Schema, rel.Name),
 		absence.FormerTopics(s.o.Checkpoint, s.o.Router, s.o.State, entry))
-	if s.hasUpdates, err = evidence.WasUpdated(ctx, f.Conn, &s.Table, s.o.State); err != nil {
+	if s.hasUpdates, err = absence.WasUpdated(ctx, f.Conn, &s.Table, s.o.State); err != nil {
 		return err
 	}
 	return s.readHistory(ctx)
@@ -132,8 +131,8 @@ func (s *Search) describe(ctx context.Context) (err error) {
 
 // scanNewRows reads the rows that were committed since the last scan.
 func (s *Search) scanNewRows(ctx context.Context) error {
-	if s.o.Unattended && s.history.youth == evidence.Likely {
-		s.history.youth = evidence.NoEvidence
+	if s.o.Unattended && s.history.youth == absence.Likely {
+		s.history.youth = absence.NoEvidence
 	}
 	return s.scan(ctx, "pg_catalog.age(xmin) >= 0 AND "+outbox.SinceSQL("xmin", s.scanned))
 }

@@ -5,9 +5,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 )
 
 // maxListed limits the bytes of the keys that a Selection lists, because the checkpoint stores them.
@@ -50,7 +50,7 @@ func (s *Search) Select() (Selection, error) {
 	})
 	if err != nil || size > maxListed {
 		tooMany := Selection{Obstacle: "no row number or time separates so many rows from the delivered ones"}
-		if s.history.youth != evidence.NoEvidence && s.Unjudged == 0 {
+		if s.history.youth != absent.NoEvidence && s.Unjudged == 0 {
 			tooMany.Where = outbox.SinceSQL("xmin", checkpoint.XID(lowestXmin))
 		}
 		return tooMany, err

@@ -3,9 +3,9 @@ package unsent
 import (
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -47,7 +47,7 @@ func TestTooManyRandomKeysGetAConditionIfTheirXminsAreYoung(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for youth, want := range map[evidence.Youth]string{evidence.Likely: outbox.SinceSQL("xmin", 700), evidence.NoEvidence: ""} {
+	for youth, want := range map[absent.Youth]string{absent.Likely: outbox.SinceSQL("xmin", 700), absent.NoEvidence: ""} {
 		s.history.youth = youth
 		if got, err := s.Select(); err != nil || got.Obstacle == "" || got.Where != want {
 			t.Errorf("got %+v with the error %v, want an obstacle and the condition %q", got, err, want)

@@ -1,7 +1,7 @@
 package unsent
 
 import (
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
 
 // learnTimes compares rows with their events, to find the zone of their times, and those that a migration has filled.

@@ -4,9 +4,9 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // shownRows is how many rows a message names.
@@ -43,7 +43,7 @@ func (s *Search) Examples() (keys []string) {
 func (s *Search) UnjudgedSQL() string {
 	u, order := s.unjudged, s.Table.Order
 	if int64(len(u.keys)) == s.Unjudged {
-		return sqlcond.AmongKeys(order.Primary, u.keys)
+		return postgres.AmongKeys(order.Primary, u.keys)
 	}
 	var conditions []string
 	if u.lowestLead != none && !s.hidesKey() {

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/fold"
-	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 )
 
 // landmark is a delivered row. A row with a higher xmin was inserted after the landmark's transaction had begun, so
@@ -34,20 +34,20 @@ func (s *Search) judgeXmins(ctx context.Context, rows *fold.Spill) (err error) {
 		return nil
 	}
 	lacksTime := s.Table.Created == "" || s.filled.TrustsNone()
-	hasOnlyXmins := lacksTime && s.Table.After != outbox.AfterMark // a mark is an update
+	hasOnlyXmins := lacksTime && s.Table.After != connector.AfterMark // a mark is an update
 	if hasOnlyXmins {
 		if err := eachEntry(rows.Parts[:], s.addLandmark); err != nil {
 			return err
 		}
 	}
-	x := evidence.Xmins{Horizon: s.horizon, Next: s.o.NextXID, SameServer: s.o.SameServer, State: s.o.State}
+	x := absent.Xmins{Horizon: s.horizon, Next: s.o.NextXID, SameServer: s.o.SameServer, State: s.o.State}
 	if !h.exactHorizon { // the horizon is lost with its WAL, or the connector has lagged
 		x.Horizon, x.SameServer = checkpoint.XID(s.landmarks.newest.xmin), false
 	}
 	if x.Horizon == 0 {
 		return nil
 	}
-	if h.youth, err = x.Judge(ctx, s.o.Finder.Conn, &s.Table); err != nil || h.youth == evidence.NoEvidence {
+	if h.youth, err = x.Judge(ctx, s.o.Finder.Conn, &s.Table); err != nil || h.youth == absent.NoEvidence {
 		return err
 	}
 	s.checkYouth(hasOnlyXmins)
@@ -58,9 +58,9 @@ func (s *Search) judgeXmins(ctx context.Context, rows *fold.Spill) (err error) {
 func (s *Search) checkYouth(hasOnlyXmins bool) {
 	h := &s.history
 	s.WasUpdated = s.deliveredRowLooksYoung()
-	isNeedlessGuess := h.youth == evidence.Likely && !hasOnlyXmins
+	isNeedlessGuess := h.youth == absent.Likely && !hasOnlyXmins
 	if s.WasUpdated || isNeedlessGuess {
-		h.youth = evidence.NoEvidence
+		h.youth = absent.NoEvidence
 	}
 }
 
@@ -96,7 +96,7 @@ func (s *Search) deliveredRowLooksYoung() bool {
 		gapBegins = latest(gapBegins, s.history.horizonAt)
 	}
 	margin := clockMargin
-	if s.history.youth == evidence.Proved {
+	if s.history.youth == absent.Proved {
 		margin = longestTransaction
 	}
 	return newest.xmin != 0 && !newest.isOld && newest.written.Before(gapBegins.Add(-margin))
@@ -107,7 +107,7 @@ func (s *Search) dateByXmin(r *row, e entry) {
 	h, t, l := &s.history, *s.records.topics[e.topic], &s.landmarks
 	oldest, hasOldest := l.oldest[e.topic]
 	switch {
-	case h.youth != evidence.Likely, r.is(oldXmin), t.Compacted:
+	case h.youth != absent.Likely, r.is(oldXmin), t.Compacted:
 	case h.exactHorizon:
 		r.youngXmin = h.withinRetention(t, h.horizonAt)
 	case hasOldest && e.xmin > oldest.xmin:

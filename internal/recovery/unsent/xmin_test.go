@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/outbox/evidence"
+	"github.com/walrelay/walrelay/internal/outbox/absent"
 )
 
 const day = 24 * time.Hour
@@ -21,11 +21,11 @@ type delivery struct {
 func searchWith(t *testing.T, deliveries ...delivery) *Search {
 	last := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	now := last.Add(time.Minute)
-	s := &Search{history: history{now: now, passed: last, lastSent: last, hasLastSent: true, youth: evidence.Likely}}
+	s := &Search{history: history{now: now, passed: last, lastSent: last, hasLastSent: true, youth: absent.Likely}}
 	s.landmarks.oldest, s.records.last.micros = map[int]landmark{}, last.UnixMicro()
 	s.records.topics = []*topic{
-		{Retention: evidence.Retention{First: last.Add(-6 * day), Complete: last.Add(-6 * day), Keeps: 7 * day}},
-		{Retention: evidence.Retention{First: now, Complete: now, Keeps: 7 * day}},
+		{Retention: absent.Retention{First: last.Add(-6 * day), Complete: last.Add(-6 * day), Keeps: 7 * day}},
+		{Retention: absent.Retention{First: now, Complete: now, Keeps: 7 * day}},
 	}
 	for _, d := range deliveries {
 		if err := s.addLandmark(entry{xmin: d.xmin, found: matched{equal, last.Add(-d.ago), !d.wasRead}}); err != nil {
@@ -79,9 +79,9 @@ func TestAnEarlierDeliveredRowWithTheHighestXminWasUpdated(t *testing.T) {
 
 // A transaction that stays open holds the horizon back, so rows above it can have been delivered a while ago.
 func TestOnlyAMuchEarlierDeliveredRowContradictsTheStatistics(t *testing.T) {
-	for ago, want := range map[time.Duration]evidence.Youth{time.Minute: evidence.Proved, day: evidence.NoEvidence} {
+	for ago, want := range map[time.Duration]absent.Youth{time.Minute: absent.Proved, day: absent.NoEvidence} {
 		s := searchWith(t, delivery{xmin: 400, ago: ago}, delivery{xmin: 300})
-		s.history.youth = evidence.Proved
+		s.history.youth = absent.Proved
 		s.checkYouth(true)
 		if got := s.history.youth; got != want {
 			t.Errorf("delivered %s before the gap: youth %d, want %d", ago, got, want)

@@ -15,7 +15,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -111,7 +111,7 @@ func (k *Keeper) Run(ctx context.Context, source replication.Connector, named []
 			k.outage.End()
 			k.log.Info().Str("slot", k.name).Msg("anchor slot maintenance recovered")
 		}
-		if _, ok := pgsession.Idle(ctx, k.conn, k.disconnect, tick.C); !ok {
+		if _, ok := postgres.Idle(ctx, k.conn, k.disconnect, tick.C); !ok {
 			return
 		}
 	}

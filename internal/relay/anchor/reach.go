@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/units"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -20,7 +20,7 @@ type Reach struct {
 // String returns r as the end of a sentence that begins "replay reaches back".
 func (r Reach) String() string {
 	return fmt.Sprintf("about %s at %s/s of WAL; for more, raise %s",
-		units.Duration(time.Duration(r.Seconds*float64(time.Second))), units.Bytes(int64(r.Rate)), r.LimitedBy)
+		wording.Duration(time.Duration(r.Seconds*float64(time.Second))), wording.Bytes(int64(r.Rate)), r.LimitedBy)
 }
 
 // Bytes returns by how much WAL the anchor slot may trail, and the setting that decides it.

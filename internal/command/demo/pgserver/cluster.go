@@ -13,8 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-
-	"github.com/walrelay/walrelay/internal/command/demo/child"
 )
 
 // DefaultSettings are those of a server that walrelay can read from, small enough that several fit on one machine.
@@ -39,9 +37,9 @@ func DefaultSettings(fsync bool) map[string]string {
 }
 
 // identity is the user as whom the server runs: this one, or under root the user postgres, else nobody.
-func identity() (child.ChildUser, error) {
+func identity() (ChildUser, error) {
 	if os.Getuid() != 0 {
-		return child.ChildUser{}, nil
+		return ChildUser{}, nil
 	}
 	for _, name := range []string{"postgres", "nobody"} {
 		u, err := user.Lookup(name)
@@ -50,15 +48,15 @@ func identity() (child.ChildUser, error) {
 		}
 		uid, err := strconv.ParseUint(u.Uid, 10, 32)
 		if err != nil {
-			return child.ChildUser{}, fmt.Errorf("read the uid of %s: %w", name, err)
+			return ChildUser{}, fmt.Errorf("read the uid of %s: %w", name, err)
 		}
 		gid, err := strconv.ParseUint(u.Gid, 10, 32)
 		if err != nil {
-			return child.ChildUser{}, fmt.Errorf("read the gid of %s: %w", name, err)
+			return ChildUser{}, fmt.Errorf("read the gid of %s: %w", name, err)
 		}
-		return child.ChildUser{UID: uint32(uid), GID: uint32(gid), Set: true}, nil
+		return ChildUser{UID: uint32(uid), GID: uint32(gid), Set: true}, nil
 	}
-	return child.ChildUser{},
+	return ChildUser{},
 		errors.New("PostgreSQL does not run as root, and there is no user postgres or nobody: create one, or start " +
 			"as another user")
 }

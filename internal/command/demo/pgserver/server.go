@@ -19,8 +19,6 @@ import (
 	"time"
 
 	embeddedpostgres "github.com/fergusstrange/embedded-postgres"
-
-	"github.com/walrelay/walrelay/internal/command/demo/child"
 )
 
 const (
@@ -67,13 +65,13 @@ type Server struct {
 	options  Options
 	bin      string
 	port     int
-	reserved child.Ports
-	as       child.ChildUser
+	reserved Ports
+	as       ChildUser
 	env      []string // added to the environment of its programs
 	made     bool     // Start created Dir, so Close removes it
 
 	mu      sync.Mutex // guards process
-	process *child.Child
+	process *Child
 }
 
 // StopMode is PostgreSQL's shutdown mode.
@@ -243,7 +241,7 @@ func (s *Server) Close() error {
 func (s *Server) DataDir() string { return filepath.Join(s.options.Dir, "data") }
 func (s *Server) logFile() string { return filepath.Join(s.options.Dir, "server.log") }
 
-func (s *Server) current() *child.Child {
+func (s *Server) current() *Child {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.process
@@ -280,7 +278,7 @@ func (s *Server) launch(ctx context.Context) error {
 	cmd.Env = append(environment(), s.env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	// Should this process die, SIGQUIT makes the postmaster take its children with it.
-	p, err := child.StartChild(cmd, s.as, syscall.SIGQUIT)
+	p, err := StartChild(cmd, s.as, syscall.SIGQUIT)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start PostgreSQL %d: %w", s.options.Major, err), log.Close())
 	}
@@ -296,7 +294,7 @@ func (s *Server) launch(ctx context.Context) error {
 func (s *Server) pidFile() string { return filepath.Join(s.DataDir(), "postmaster.pid") }
 
 // waitReady reads what pg_ctl reads: the status in the last line of the pid file.
-func (s *Server) waitReady(ctx context.Context, p *child.Child) error {
+func (s *Server) waitReady(ctx context.Context, p *Child) error {
 	tick, deadline := time.Tick(10*time.Millisecond), time.After(startTimeout)
 	for {
 		select {

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package spool
-
-// inMemory is false: only Linux charges a process for the files that it keeps in memory.
-func inMemory(string) bool { return false }

@@ -1,5 +1,0 @@
-package child
-
-import "syscall"
-
-func setParentDeathSignal(attr *syscall.SysProcAttr, sig syscall.Signal) { attr.Pdeathsig = sig }

@@ -1,0 +1,155 @@
+package survey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/tables/guard"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// rights is what Input.Role may do with a table.
+type rights struct {
+	owned, readable bool
+	secured         bool // row-level security hides rows
+	delegated       bool // the function of package publisher accepts the table
+}
+
+// rightsSQL names the role, because a migration is tried as another one.
+func rightsSQL() string {
+	return `
+WITH r AS (SELECT * FROM pg_catalog.pg_roles WHERE rolname = coalesce(nullif($2, ''), current_user)),
+     f AS MATERIALIZED (` + guard.PublisherInstalledSQL("$3", "(SELECT rolname FROM r)") + `)
+SELECT c.oid, pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE'),
+       ` + catalogsql.MaySelect("r.oid") + `,
+       c.relrowsecurity AND NOT (r.rolsuper OR r.rolbypassrls)
+         AND (c.relforcerowsecurity OR NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE')),
+       EXISTS (SELECT FROM f WHERE pg_catalog.pg_has_role(f.owner, c.relowner, 'USAGE')
+                               AND ` + guard.PublisherAcceptsSQL("f.pattern") + `)
+  FROM r, pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = ANY ($1)`
+}
+
+// readRights fills in v.rights for the tables that must be published or read, and corrects their Owned and Publisher.
+func (s *Surveyor) readRights(ctx context.Context, v *Result) error {
+	unpublished := func(t replication.Table) bool {
+		return !s.o.Existing && !slices.Contains(t.Publications, s.publicationOf(t))
+	}
+	var oids []uint32
+	for _, t := range v.Selected {
+		if v.in.AllReasons || unpublished(t) || s.needsSnapshot(v, t) {
+			oids = append(oids, t.OID)
+		}
+	}
+	if len(oids) == 0 {
+		return nil
+	}
+	publication := s.o.Publications.Publication
+	rows, _ := v.in.Conn.Query(ctx, rightsSQL(), oids, v.in.Role, publication) // ForEachRow returns the error
+	var oid uint32
+	var r rights
+	v.rights = map[uint32]rights{}
+	_, err := pgx.ForEachRow(rows, []any{&oid, &r.owned, &r.readable, &r.secured, &r.delegated}, func() error {
+		v.rights[oid] = r
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("read privileges on tables: %w", err)
+	}
+	for _, tables := range [][]replication.Table{v.all, v.Selected} {
+		for i, t := range tables {
+			if r, found := v.rights[t.OID]; found {
+				tables[i].Owned = r.owned
+				// An outbox may need more rights than the function grants, and the lack of them stops the connector.
+				isNewOutbox := s.isOutbox(t) && !v.listed[t.OID]
+				if r.delegated && !r.owned && unpublished(t) && !isNewOutbox && s.filterOf(t) == "" {
+					tables[i].Publisher = guard.PublisherName(publication)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// foreignPublications lists the publications that the role may not alter.
+func foreignPublications(ctx context.Context, in Input) (names []string, err error) {
+	err = in.Conn.QueryRow(ctx, `SELECT ARRAY(SELECT pubname::text FROM pg_catalog.pg_publication
+ WHERE NOT pg_catalog.pg_has_role(coalesce(nullif($1, ''), current_user), pubowner, 'USAGE'))`, in.Role).Scan(&names)
+	if err != nil {
+		return nil, fmt.Errorf("read the roles that own publications: %w", err)
+	}
+	return names, nil
+}
+
+// checkSelect finds tables that need a snapshot but have rows that the role cannot see.
+func (s *Surveyor) checkSelect(_ context.Context, v *Result) (found []SetAside, err error) {
+	v.unreadOutboxes = map[uint32]bool{}
+	for _, t := range v.Selected {
+		r, exists := v.rights[t.OID]
+		if !exists || !s.needsSnapshot(v, t) {
+			continue
+		}
+		readable := r.readable || t.Publisher != ""
+		if hidesRows := !readable || r.secured; hidesRows && s.isOutbox(t) {
+			v.unreadOutboxes[t.OID] = s.o.Existing || v.listed[t.OID]
+		}
+		if !readable {
+			found = append(found, SetAside{
+				oid: t.OID, Table: t.String(),
+				Reason: fmt.Sprintf("role %s may not read it, so its existing rows would be missing", v.in.Role),
+			}.fixedBy(grantSelect(t, v.in.Grantee)...))
+		}
+		wantsReason := readable || v.in.AllReasons
+		if r.secured && wantsReason {
+			found = append(found, SetAside{
+				oid: t.OID, Table: t.String(),
+				Reason: fmt.Sprintf("row-level security hides rows from role %s, so they would be missing; "+
+					"a superuser can exempt the role", v.in.Role),
+			}.fixedBy(bypassRowSecurity(v.in.Role)))
+		}
+	}
+	return found, nil
+}
+
+func bypassRowSecurity(role string) Statement {
+	return Statement{SQL: "ALTER ROLE " + replication.SQLName(role) + " BYPASSRLS", Effect: BypassesRowSecurity}
+}
+
+// Unreadable is a table whose changes arrive, but which no repair, audit or verify can read.
+type Unreadable struct {
+	Table, Reason, SQL string
+	// Wanted is set if the configuration wants the table read. Unintended means that, in addition, nobody has taken that
+	// right from the role.
+	Wanted, Unintended bool
+}
+
+// unreadable returns the captured tables that checkSelect passes only because no snapshot is due.
+func (s *Surveyor) unreadable(v *Result) (found []Unreadable) {
+	for _, t := range v.Selected {
+		switch r, exists := v.rights[t.OID]; {
+		case !exists, t.Publisher != "" && !r.secured:
+		case r.secured:
+			found = append(found, Unreadable{
+				Table: t.String(), Reason: "row-level security hides rows from role " + v.in.Role,
+				SQL: bypassRowSecurity(v.in.Role).SQL, Wanted: s.wantsRows(t), Unintended: s.wantsRows(t),
+			})
+		case !r.readable && s.wantsRows(t):
+			found = append(found, Unreadable{
+				Table: t.String(), Reason: "role " + v.in.Role + " lacks SELECT",
+				SQL: JoinSQL(grantSelect(t, v.in.Grantee)), Wanted: true,
+			})
+		}
+	}
+	return found
+}
+
+// wantsRows reports whether the configuration includes a table's existing rows.
+func (s *Surveyor) wantsRows(t replication.Table) bool {
+	if s.isOutbox(t) {
+		return s.o.Snapshot.ReadsOutbox(t.String())
+	}
+	return s.o.Snapshot.ReadsTable(t.Schema, t.Name)
+}
