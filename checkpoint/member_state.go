@@ -1,5 +1,3 @@
-// Package memberstate names the states of a Member. They are not stored, but follow from its fields.
-// The DESIGN.md of package membership has the transitions.
 package checkpoint
 
 import (
@@ -7,6 +5,9 @@ import (
 	"slices"
 	"strings"
 )
+
+// This file names the states of a Member. They are not stored, but follow from its fields.
+// The DESIGN.md of package membership has the transitions.
 
 // MemberState is whether a table is captured under a member's name.
 type MemberState uint8

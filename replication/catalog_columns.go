@@ -52,7 +52,7 @@ func (t NumberedTable) String() string { return t.Schema + "." + t.Name }
 
 // NumberedColumns reads the tables that have one of the names, schema.table, or one of the OIDs.
 func NumberedColumns(ctx context.Context, conn *pgx.Conn, names []string, oids []uint32) ([]NumberedTable, error) {
-	if len(names) == 0 { // a poll asks in both ways, and relist keeps one result for each text
+	if len(names) == 0 { // a poll asks in both ways, and postgres.Relist keeps one result for each text
 		return numberedTables(ctx, conn, `c.oid = ANY ($1)`, oids)
 	}
 	return numberedTables(ctx, conn, `c.oid = ANY ($2) OR n.nspname || '.' || c.relname = ANY ($1)`, names, oids)

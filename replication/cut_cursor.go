@@ -1,8 +1,3 @@
-// Package cut finds the place inside a source transaction at which delivery stopped.
-//
-// Two walsenders may send different changes of one transaction. pgoutput caches whether and how a table is published,
-// so it may apply a later ALTER PUBLICATION to the transaction's earlier rows, or not. A count of changes therefore
-// identifies no place. A checkpoint.Place does, because the server sends a transaction in the order of its WAL records.
 package replication
 
 import (
@@ -12,6 +7,12 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/checkpoint/advise"
 )
+
+// This file finds the place inside a source transaction at which delivery stopped.
+//
+// Two walsenders may send different changes of one transaction. pgoutput caches whether and how a table is published,
+// so it may apply a later ALTER PUBLICATION to the transaction's earlier rows, or not. A count of changes therefore
+// identifies no place. A checkpoint.Place does, because the server sends a transaction in the order of its WAL records.
 
 // CutCursor follows the changes of one source transaction.
 //

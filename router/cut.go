@@ -34,7 +34,7 @@ func (p *tablePlan) isUnsendable(column int, text []byte) bool {
 	return memlimit.IsCut(text) || len(text) > largeValue && p.refuseLarge(column, text) != nil
 }
 
-// refuseCut returns the error for a value that package bigrow has cut. what names the value.
+// refuseCut returns the error for a value that a memlimit.RowReader has cut. what names the value.
 func refuseCut(what string, value []byte) error {
 	return &RouteError{Reason: ReasonOversize, Detail: fmt.Sprintf(
 		"%s has %d bytes, and a row of more than %d MiB is not sent, whatever the topic allows",

@@ -4,4 +4,6 @@
 //
 // Router.Route appends records to a Batch, which internal/kafka delivers. Package format encodes column values, and
 // package outbox turns outbox rows into events. Topic names of tables are decided in topicname.go.
+//
+// Packages lookup, lineage, bindings and registry provide the callbacks, and connector.NewRouter puts them together.
 package router

@@ -8,4 +8,7 @@
 // The Merger is pure: it decides what to read, which rows a change has superseded, and
 // when to emit the rest. The Readers are connections that execute its orders. Neither
 // depends on Kafka.
+//
+// A [Selection] applies the configuration to the published tables. A [Schedule] hands reads to the Merger.
+// [Requests] queues the reads that users ask for. A [Reporter] and [Warnings] show the outcome to operators.
 package snapshot

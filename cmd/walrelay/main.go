@@ -104,7 +104,7 @@ func newRootCommand(a *app) *cobra.Command {
 	root.SilenceErrors, root.SilenceUsage = true, true // app.exit prints all errors
 	root.SetOut(unescaped(a.stdout))                   // for help, completion and the demo
 	root.SetErr(a.stderr)
-	root.CompletionOptions.DisableDefaultCmd = true // see completion.go
+	root.CompletionOptions.DisableDefaultCmd = true // see help.go
 	a.addLogFlags(root.PersistentFlags())
 	addVersionFlag(root)
 	root.Long = root.Short + ".\n\n" + whereToStart

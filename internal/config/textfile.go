@@ -1,5 +1,3 @@
-// Package textfile reads the files that users give to walrelay. Editors and PowerShell add byte order marks and write
-// UTF-16, and a wrong path may name something endless.
 package config
 
 import (
@@ -14,6 +12,9 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
+
+// The code in textfile*.go reads the files that users give to walrelay. Editors and PowerShell add byte order marks and
+// write UTF-16, and a wrong path may name something endless.
 
 // Limits for ReadTextFile and ReadRawFile, in bytes.
 const (
@@ -69,4 +70,26 @@ func InvalidLine(text []byte) int {
 		}
 	}
 	return 0
+}
+
+// maxYAMLMarks limits CheckYAML. A file that lists 10,000 tables with 30 columns each has about half as many.
+const maxYAMLMarks = 750_000
+
+// yamlMarks are the characters that begin a value or a comment. Each stands for at most two nodes.
+const yamlMarks = ",:-?[{#"
+
+// CheckYAML returns an error if parsing a text could take too much memory. The parser has no limit of its own, and
+// needs over 150 bytes for a value that takes two in the text. So the size of the text alone is no measure.
+func CheckYAML(text []byte) error {
+	if len(text) > LargeFile {
+		return fmt.Errorf("the file is larger than %dMiB", LargeFile>>20)
+	}
+	marks := 0
+	for _, mark := range []byte(yamlMarks) {
+		marks += bytes.Count(text, []byte{mark})
+	}
+	if marks > maxYAMLMarks {
+		return fmt.Errorf("the file has too many values: over %d of the characters %s", maxYAMLMarks, yamlMarks)
+	}
+	return nil
 }

@@ -1,23 +1,29 @@
-// Package routing creates routers. A router needs callbacks and registrations to hide columns, find keys and follow
-// types, and it cannot detect all that are missing. So they are made here, for the connector and for every command.
 package connector
 
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/connector/gapstate"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/bindings"
+	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/lineage"
 	"github.com/walrelay/walrelay/router/lookup"
+	"github.com/walrelay/walrelay/router/outbox"
 )
+
+// This file creates routers. A router needs callbacks and registrations to hide columns, find keys and follow
+// types, and it cannot detect all that are missing. So they are made here, for the connector and for every command.
 
 // RouterInput is what a router is made from.
 type RouterInput struct {
@@ -26,7 +32,7 @@ type RouterInput struct {
 	Lookup  *lookup.Lookup
 	// Checkpoint is the connector's. It knows former names, key layouts and partitions.
 	Checkpoint checkpoint.Checkpoint
-	// Lineage extends the settings of partitioned tables to their partitions. New refreshes it.
+	// Lineage extends the settings of partitioned tables to their partitions. NewRouter refreshes it.
 	// NewStaticRouter needs it only to apply source.secrets, which does not concern outboxes.
 	Lineage *lineage.Tracker
 	// Placements, if not nil, is newer than Checkpoint. Only NewStaticRouter uses it.
@@ -150,4 +156,88 @@ func resolveConnect(o *router.Options, cp checkpoint.Checkpoint) {
 	if o.Encoding.ConnectAuto {
 		o.Encoding.Connect = cp.Position.LSN == 0 || cp.Bindings != nil && cp.Bindings.Connect
 	}
+}
+
+// OutboxOf returns the outbox that a row or a logical message belongs to, or nil. o holds the options of r.
+func OutboxOf(r *router.Router, o router.Options, c *replication.Change) *outbox.Options {
+	if c.Relation != nil {
+		return r.OutboxEntry(c.Relation)
+	}
+	for i := range o.Outbox {
+		if entry := &o.Outbox[i]; entry.Prefix != "" && entry.Prefix == c.Message.Prefix {
+			return entry
+		}
+	}
+	return nil
+}
+
+func (in RouterInput) mapper() func(extras.OutboxRows) (extras.Mapping, error) {
+	book := in.Mappings
+	if book == nil {
+		book = bindings.NewMappings(in.Checkpoint.Bindings)
+	}
+	var entries []string
+	for _, o := range in.Options.Outbox {
+		entries = append(entries, o.Schema+"."+o.Table)
+	}
+	return book.Mapper(in.Lookup, entries)
+}
+
+// currentTypes describes types as the catalog has them now. Unlike format.Cache it reads no WAL position, which a
+// server without logical replication may refuse.
+type currentTypes struct {
+	catalog  *lookup.Lookup
+	resolver *format.Resolver
+}
+
+// resolverKey lets the routers share their types while tables are read together.
+type resolverKey struct{}
+
+func newCurrentTypes(l *lookup.Lookup) *currentTypes {
+	_, conn := l.Session()
+	return &currentTypes{catalog: l, resolver: postgres.KeptTogether[format.Resolver](conn, resolverKey{})}
+}
+
+// lookup is for router.Options.Types.
+func (t *currentTypes) lookup(oid uint32) (*format.Type, error) {
+	if err := t.load(oid); err != nil {
+		return nil, err
+	}
+	return t.resolver.Type(oid), nil
+}
+
+func columnTypes(relations []*replication.Relation) (oids []uint32) {
+	for _, rel := range relations {
+		for _, c := range rel.Columns {
+			oids = append(oids, c.TypeOID)
+		}
+	}
+	return oids
+}
+
+// load also reads the types of the tables that are being read together. Each tenant may have its own.
+func (t *currentTypes) load(oids ...uint32) error {
+	if len(t.resolver.Missing(oids)) == 0 {
+		return nil
+	}
+	base, conn := t.catalog.Session()
+	ctx, cancel := context.WithTimeout(base, lookup.Timeout)
+	defer cancel()
+	together, err := replication.Describe(ctx, conn, postgres.TablesReadTogether(conn))
+	if err != nil {
+		return err
+	}
+	missing := t.resolver.Missing(append(oids, columnTypes(slices.Collect(maps.Values(together)))...))
+	results, err := replication.TextResults(ctx, conn, format.TypesQueryFor(missing))
+	if err != nil {
+		return fmt.Errorf("look up types %v: %w", missing, err)
+	}
+	for _, values := range results[0] {
+		row, err := format.ParseTypeRow(values)
+		if err != nil {
+			return err
+		}
+		t.resolver.Add(row)
+	}
+	return nil
 }

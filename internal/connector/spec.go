@@ -1,5 +1,3 @@
-// Package connector holds what the running connector and all commands have in common: the specification that the
-// configuration becomes, the connections that are opened from it, and the supervisor of sessions.
 package connector
 
 import (

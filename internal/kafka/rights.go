@@ -1,5 +1,3 @@
-// Package rights finds the Kafka ACLs that a command lacks, before the command changes anything. It also formats the
-// command lines that grant them.
 package kafka
 
 import (
@@ -18,8 +16,12 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
+
+// This file finds the Kafka ACLs that a command lacks, before the command changes anything. It also formats the
+// command lines that grant them.
 
 // The operations, as kafka-acls.sh spells them.
 const (
@@ -40,7 +42,7 @@ type ACLNeed struct {
 	Operations []string
 }
 
-// String describes the need, such as "OpRead, OpWrite on topic replay.shop.*".
+// String describes the need, such as "Read, Write on topic replay.shop.*".
 func (n ACLNeed) String() string {
 	kind := "topic"
 	if n.TransactionalID {
@@ -200,3 +202,18 @@ func (p Principal) TryTransactionalID(ctx context.Context, id string) error {
 	}
 	return err
 }
+
+const allowCommand = "kafka-acls.sh --bootstrap-server HOST:PORT --add --allow-principal User:NAME"
+
+// allow returns the step that gives a client's user a right, in the form that its login needs. problem.Run marks the
+// command or the statement.
+func allow(cl *Client, kind, name string, operations ...string) string {
+	if UsesIAM(cl) {
+		return AddToPolicy + ": " + problem.Run(PolicyStatement(kind, name, operations...))
+	}
+	return problem.Run(allowCommand + " --operation " + strings.Join(operations, " --operation ") +
+		" --" + kind + " " + quoting.Shell(name))
+}
+
+// AllowRead returns the step that lets the connector read a topic, for problem.Steps or problem.Sentence.
+func (c *Topics) AllowRead(topic string) string { return allow(c.cl, ResourceTopic, topic, "Read") }

@@ -1,5 +1,3 @@
-// Package sqlcond checks the SQL conditions of users before they become part of a snapshot's query, and builds
-// conditions from keys.
 package postgres
 
 import (
@@ -12,7 +10,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/walrelay/walrelay/internal/base/quoting"
 )
+
+// This file checks the SQL conditions of users before they become part of a snapshot's query, and builds
+// conditions from keys.
 
 // ConditionForms returns the texts to put before and after a condition. The server must accept it in both, which it
 // does not if the condition closes our parenthesis and opens another. The line break ends a comment.
@@ -80,4 +83,21 @@ func unquote(identifier string) string {
 		return strings.ToLower(identifier)
 	}
 	return strings.ReplaceAll(identifier[1:len(identifier)-1], `""`, `"`)
+}
+
+// AmongKeys returns the condition for the rows with one of these keys, of which there must be at least one.
+func AmongKeys(key []string, keys [][]string) string {
+	var columns, rows []string
+	for _, name := range key {
+		// Unlike a cast to text, concat always gives the text that was read.
+		columns = append(columns, "pg_catalog.concat("+quoting.SQLName(name)+")")
+	}
+	for _, texts := range keys {
+		var values []string
+		for _, text := range texts {
+			values = append(values, quoting.SQLString(text))
+		}
+		rows = append(rows, "("+strings.Join(values, ", ")+")")
+	}
+	return fmt.Sprintf("(%s) IN (VALUES %s)", strings.Join(columns, ", "), strings.Join(rows, ", "))
 }

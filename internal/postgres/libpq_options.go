@@ -1,7 +1,3 @@
-// Package libpq implements the connection options that psql accepts and pgx does not know. pgx would send them to the
-// server as settings, and the server would refuse the login.
-//
-// No error contains an option's value, which may be part of a badly quoted password.
 package postgres
 
 import (
@@ -11,10 +7,16 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
+
+// The code in libpq*.go implements the connection options that psql accepts and pgx does not know. pgx would send them
+// to the server as settings, and the server would refuse the login.
+//
+// No error contains an option's value, which may be part of a badly quoted password.
 
 // ignored options neither protect a connection nor decide whether it succeeds.
 var ignored = []string{
@@ -136,4 +138,33 @@ func OnlyTLS(c *pgconn.Config) {
 func isSocket(a *pgconn.FallbackConfig) bool {
 	network, _ := pgconn.NetworkAddress(a.Host, a.Port)
 	return network == "unix"
+}
+
+func limitTLSVersions(c *pgconn.Config) error {
+	lowest, err := takeVersion(c, "ssl_min_protocol_version", tls.VersionTLS12)
+	if err != nil {
+		return err
+	}
+	highest, err := takeVersion(c, "ssl_max_protocol_version", 0)
+	if err != nil {
+		return err
+	}
+	if highest != 0 && highest < lowest {
+		return errors.New("ssl_max_protocol_version is below the lowest version, by default TLSv1.2; raise or remove it")
+	}
+	for _, t := range tlsConfigs(c) {
+		t.MinVersion, t.MaxVersion = lowest, highest
+	}
+	return nil
+}
+
+func takeVersion(c *pgconn.Config, name string, unset uint16) (uint16, error) {
+	version, known := map[string]uint16{
+		"": unset, "tlsv1": tls.VersionTLS10, "tlsv1.1": tls.VersionTLS11,
+		"tlsv1.2": tls.VersionTLS12, "tlsv1.3": tls.VersionTLS13,
+	}[strings.ToLower(take(c, name))]
+	if !known {
+		return 0, fmt.Errorf("%s is not a version of TLS; write TLSv1.2 or TLSv1.3", name)
+	}
+	return version, nil
 }

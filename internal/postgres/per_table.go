@@ -1,11 +1,3 @@
-// Package pertable runs a catalog query about one table for many tables at once.
-//
-// Code that inspects an outbox asks about that table alone. A loop over many tables calls ReadTogether first. The first
-// use of a query then reads the rows of all those tables in one statement, and each later use gets its share. So the
-// number of statements depends on the queries and their other arguments, and not on the number of tables.
-//
-// The rows are as old as that first use. So ReadTogether must not span a change that the caller awaits or makes, nor
-// the routing of streamed changes. Queries whose timing is part of a proof do not use this package.
 package postgres
 
 import (
@@ -21,6 +13,15 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 )
+
+// This file runs a catalog query about one table for many tables at once.
+//
+// Code that inspects an outbox asks about that table alone. A loop over many tables calls ReadTogether first. The first
+// use of a query then reads the rows of all those tables in one statement, and each later use gets its share. So the
+// number of statements depends on the queries and their other arguments, and not on the number of tables.
+//
+// The rows are as old as that first use. So ReadTogether must not span a change that the caller awaits or makes, nor
+// the routing of streamed changes. Queries whose timing is part of a proof do not use QueryTable.
 
 const perTableKey = "pertable"
 

@@ -1,8 +1,3 @@
-// Package relist repeats a query over the whole catalog without fetching the same rows again.
-//
-// The server sorts the rows into buckets by their hash. The client sends a digest of each bucket that it has, and gets
-// only the buckets that differ. That is one statement, so the result is that of the query itself, under one snapshot.
-// Nothing is invalidated: a bucket is used again only if the server has just computed the same 64-bit digest.
 package postgres
 
 import (
@@ -15,6 +10,12 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 )
+
+// This file repeats a query over the whole catalog without fetching the same rows again.
+//
+// The server sorts the rows into buckets by their hash. The client sends a digest of each bucket that it has, and gets
+// only the buckets that differ. That is one statement, so the result is that of the query itself, under one snapshot.
+// Nothing is invalidated: a bucket is used again only if the server has just computed the same 64-bit digest.
 
 const (
 	// buckets is a power of two. The digests take 3 kB, and a new table among 10,000 is fetched with 40 others.

@@ -1,5 +1,3 @@
-// Package pgsession gives walrelay the PostgreSQL sessions that it needs on a server that it shares: with its own
-// settings even through a pooler, and within a limit on connections.
 package postgres
 
 import (

@@ -1,5 +1,3 @@
-// Package series ends the metrics of tables that are gone. Otherwise an application that creates and drops tables would
-// add series for as long as the process runs.
 package relay
 
 import (
@@ -9,7 +7,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tables/survey"
 )
+
+// This file ends the metrics of tables that are gone. Otherwise an application that creates and drops tables would
+// add series for as long as the process runs.
 
 // gracePolls is for how many catalog polls a table's final values stay, so that they can be scraped.
 const gracePolls = 6
@@ -100,5 +102,34 @@ func (s *TableSeries) remove(name, topic string) {
 func (s *TableSeries) deleteSeries(label, value string) {
 	for _, vec := range s.vecs {
 		vec.DeletePartialMatch(prometheus.Labels{label: strings.ToValidUTF8(value, "_")})
+	}
+}
+
+// countedTopic names a table's topic for the router, which also counts the changes of tables that no poll ever sees.
+func (s *session) countedTopic(schema, table string) string {
+	topic := s.o.Router.TableTopic(schema, table)
+	s.o.Series.Add(schema+"."+table, topic)
+	return topic
+}
+
+// endSeries ends the metrics of the tables that are gone. surveyed is nil if the poll repeats the previous one.
+// An early poll does not count, so that their last values stay long enough to be scraped.
+func (t *tableSync) endSeries(surveyed *survey.Result, isEarly bool, walEnd, delivered checkpoint.LSN) {
+	if surveyed != nil {
+		t.existing = surveyed.Names()
+		for _, table := range surveyed.Selected {
+			topic := table.String() // the label of an outbox's changes that are no events
+			if _, isOutbox := t.outboxes[table.OID]; !isOutbox {
+				topic = t.surveyor.TableTopic(table.Schema, table.Name)
+			}
+			t.series.Add(table.String(), topic)
+		}
+		for _, aside := range surveyed.SetAside {
+			schema, table, _ := strings.Cut(aside.Table, ".")
+			t.series.Add(aside.Table, t.surveyor.TableTopic(schema, table))
+		}
+	}
+	if !isEarly {
+		t.series.Polled(t.existing, walEnd, delivered)
 	}
 }

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"strings"
@@ -11,13 +12,18 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/topicwatch"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/ownership"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tables/audit"
 	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/internal/tables/survey"
+	"github.com/walrelay/walrelay/internal/tables/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	events "github.com/walrelay/walrelay/router/outbox"
+	"github.com/walrelay/walrelay/router/registry"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -130,5 +136,57 @@ func (s *session) trialRouters() func() (*router.Router, error) {
 		}
 		r.Outboxes(outboxes)
 		return r, nil
+	}
+}
+
+// auditLag is the lag in seconds above which the audit pauses. An idle stream lags by up to Intervals.Idle.
+const auditLag = 5
+
+func (s *session) auditOptions() audit.Options {
+	o, status := s.o.Audit, s.status
+	o.Enabled = o.Enabled && !s.o.UntilCaughtUp && !s.o.Snapshot.Only // it would not finish, but delay the end
+	o.Interval, o.Board, o.Logger = 2*s.o.Intervals.Catalog, s.tables.Audit, s.log
+	o.Lagging = func() bool { return status.stall.Took() > 0 || status.current().LagSeconds > auditLag }
+	return o
+}
+
+// newSweepWorkers returns the goroutines that read topics for sweeps. Their results go to the loop.
+func newSweepWorkers(ctx context.Context, to inbox) *sweep.Workers {
+	return sweep.NewWorkers(ctx, func(ctx context.Context, finish func()) {
+		to.send(ctx, update{tables: capture.Update{Swept: finish}})
+	})
+}
+
+func (s *session) sweepOptions(workers *sweep.Workers) sweep.Options {
+	o := sweep.Options{
+		Format: sweep.Format{Router: s.o.Router}, Run: workers.Run, Limits: sweep.DefaultLimits(), Logger: s.log,
+	}
+	o.Format.Router.Database, o.Topics = s.facts.Database.Name, fold.NewReader(s.admin, o.Limits.Memory)
+	o.Format.Router.OthersWrite = s.othersWrite()
+	o.Format.Producers, o.Format.KeyPartitions = s.store.Producers, s.catalog.KeyPartitions
+	o.TopicIDs = s.catalog.CurrentIDs
+	if client, ok := s.o.Router.Encoding.Registry.(*registry.Client); ok {
+		o.Format.Decode = client.Decode
+	}
+	return o
+}
+
+// othersWrite returns the function for router.Options.OthersWrite. It works during a stop, which may route a truncate.
+func (s *session) othersWrite() func(topic, table string) (bool, error) {
+	ask := ownership.OthersWrite(context.Background(), s.store, s.facts.Database)
+	return func(topic, table string) (bool, error) {
+		others, err := ask(topic, table)
+		return others, onKafka(err)
+	}
+}
+
+// writers returns the function for survey.Input.Writers. It is nil in a dry run without Kafka.
+func (s *session) writers() func(context.Context, func(string) bool) (map[string][]ownership.Writer, error) {
+	store, db := s.store, s.facts.Database
+	if store == nil {
+		return nil
+	}
+	return func(ctx context.Context, wanted func(topic string) bool) (map[string][]ownership.Writer, error) {
+		return ownership.FindWriters(ctx, store, db, wanted)
 	}
 }

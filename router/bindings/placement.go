@@ -1,8 +1,3 @@
-// Package placement keeps each key of a topic in one partition (invariant 4), whatever is renamed.
-//
-// The configuration has a partition-by for a table's name, and lists columns by name. The WAL has the names of the time
-// of each change. So the configuration decides only for a table's first records in a topic. From then on the checkpoint
-// does: it finds the table by its name or OID, and a column by its name or its place in the key.
 package bindings
 
 import (
@@ -18,6 +13,12 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 )
+
+// This file keeps each key of a topic in one partition (invariant 4), whatever is renamed.
+//
+// The configuration has a partition-by for a table's name, and lists columns by name. The WAL has the names of the time
+// of each change. So the configuration decides only for a table's first records in a topic. From then on the checkpoint
+// does: it finds the table by its name or OID, and a column by its name or its place in the key.
 
 // Placements holds the placements of a connector's topics. It is an extras.Placer. It does no I/O, and is safe for
 // concurrent use.

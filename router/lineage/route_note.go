@@ -1,11 +1,12 @@
-// Package routenote reads and writes the line with a connector's outbox routes, in the comment of its insert-only
-// publication. Other connectors and releases read that line; see internal/outbox/ownership.
 package lineage
 
 import (
 	"encoding/json"
 	"regexp"
 )
+
+// This file reads and writes the line with a connector's outbox routes, in the comment of its insert-only
+// publication. Other connectors and releases read that line; see internal/outbox/ownership.
 
 const prefix = "\nwalrelay sends "
 

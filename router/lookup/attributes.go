@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -90,4 +91,25 @@ SELECT greatest(min(next.xid - ((next.xid - s.catalog_xmin::text::int8) & 429496
 		return 0, 0, fmt.Errorf("read the oldest transaction of the slot: %w", err)
 	}
 	return walEnd, xmin, nil
+}
+
+// Layouts implements bindings.Catalog.
+func (l *Lookup) Layouts(oids []uint32) (map[uint32][]string, error) {
+	ctx, cancel := context.WithTimeout(l.base, Timeout)
+	defer cancel()
+	defer postgres.ReadTogether(l.conn, oids)()
+	layouts := map[uint32][]string{}
+	for _, oid := range oids {
+		var names []string
+		err := postgres.QueryTable(ctx, l.conn, `
+SELECT array_agg(CASE WHEN attisdropped THEN '' ELSE attname::text END ORDER BY attnum) FROM pg_catalog.pg_attribute
+ WHERE attrelid = $1 AND attnum > 0`, oid).Scan(&names)
+		if err != nil {
+			return nil, fmt.Errorf("read the columns of outbox tables: %w", err)
+		}
+		if names != nil {
+			layouts[oid] = names
+		}
+	}
+	return layouts, nil
 }

@@ -1,5 +1,3 @@
-// Package lookup queries the catalog for what the stream lacks: primary keys, types, and the definition of tables
-// with hidden columns. Both the connector and replays need it to route changes.
 package lookup
 
 import (

@@ -1,4 +1,3 @@
-// Package toast reads the large values that an update leaves unchanged, and that the stream therefore lacks.
 package lookup
 
 import (
@@ -13,6 +12,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 )
+
+// The code in toast*.go reads the large values that an update leaves unchanged, and that the stream therefore lacks.
 
 const (
 	// toastPause is how long a table is not read after a failure, so that it does not delay the other tables.
@@ -56,7 +57,7 @@ type ToastReader struct {
 	stoodAt    checkpoint.LSN // window.reached at that time
 }
 
-// NewToastReader returns a Reader for the changes of a stream. It uses l's connection.
+// NewToastReader returns a ToastReader for the changes of a stream. It uses l's connection.
 func NewToastReader(l *Lookup, stream *replication.Stream, log zerolog.Logger) *ToastReader {
 	base, conn := l.Session()
 	return &ToastReader{

@@ -11,7 +11,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// This file applies the stored mapping of a table; see package router/bindings.
+// This file applies the stored mapping of a table; see package bindings.
 
 // byName returns the index of the table column that has a name in these rows, or -1.
 func (s *Source) byName(name string) int {

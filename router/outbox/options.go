@@ -23,7 +23,7 @@ type Options struct {
 	Schema, Table string
 	// Prefix selects logical messages with this prefix instead of a table.
 	Prefix string
-	// Topic and Key are templates over the row's fields; see package template. Topic defaults to
+	// Topic and Key are templates over the row's fields; see package naming. Topic defaults to
 	// outbox.event.{aggregate_type}, or to outbox.event.{event_type} if there is no aggregate type. Key defaults to
 	// partition_key, then aggregate_id, then the event id.
 	Topic, Key string

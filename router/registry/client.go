@@ -299,3 +299,37 @@ func responseOf(err error) *sr.ResponseError {
 	errors.As(err, &r)
 	return r
 }
+
+// Wait repeats try while the registry is unavailable, and passes some of the errors to notify. It is for commands
+// that, unlike the connector, do not restart by themselves.
+func Wait(ctx context.Context, notify func(error), try func() error) error {
+	var outage connect.Outage
+	backoff := connect.SessionBackoff()
+	for {
+		err := try()
+		if !errors.Is(err, schema.ErrUnavailable) {
+			return err
+		}
+		if outage.Fail(time.Now(), err.Error()) {
+			notify(err)
+		}
+		if err := backoff.Wait(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// ReadOnly is a router.Registry for a command that must change nothing. It only finds the versions that exist.
+type ReadOnly struct{ *Client }
+
+// Register returns the version for a codec, or an error if the subject lacks it.
+func (r ReadOnly) Register(subject string, codec *schema.Codec) (v schema.Version, err error) {
+	err = r.call("look up subject "+subject, func(cl api) (err error) {
+		v, err = r.find(context.Background(), cl, subject, codec)
+		return err
+	})
+	if err == nil && v.ID == 0 {
+		err = fmt.Errorf("subject %s does not have the schema: %w", subject, schema.ErrUnavailable)
+	}
+	return v, err
+}

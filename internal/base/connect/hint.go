@@ -1,6 +1,10 @@
 package connect
 
-import "errors"
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+)
 
 // Hint appends what to check to the error of a connection. A command that ends with err shows that as the fix. The
 // status shows the remedy of its code, which is for a connector that has worked before.
@@ -21,4 +25,14 @@ func HintOf(err error) string {
 		return e.hint
 	}
 	return ""
+}
+
+// WrongNameRemedy returns the next step if err is about a certificate for another host, and otherwise "". The TLS
+// settings of the connection are under key.
+func WrongNameRemedy(err error, key string) string {
+	if _, ok := errors.AsType[x509.HostnameError](err); !ok {
+		return ""
+	}
+	return fmt.Sprintf("use a host name that the certificate lists; or, to accept every certificate of the authority "+
+		"in %[1]s.ca, set %[1]s.verify: ca", key)
 }

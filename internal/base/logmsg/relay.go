@@ -55,3 +55,23 @@ const (
 	BacklogOrderHint    = "; events of one aggregate may be reordered; " +
 		"add a NOT NULL integer column such as aggregate_seq to keep their order"
 )
+
+// Streaming is logged when a session begins to stream. Tests also wait for it in the logs of earlier releases.
+const Streaming = "streaming"
+
+// Messages of a session that streams.
+const (
+	HeartbeatQueryFailed   = "source.heartbeat-query failed; retrying at each interval"
+	HoldEndsEarly          = "source.hold ends early, because the slot nears max_slot_wal_keep_size"
+	SnapshotRequested      = "snapshot requested; it starts when the running transactions have ended"
+	OutboxPartitionNotSent = "partition with rows was attached to an outbox table; " +
+		"its rows are not sent because they may have been published before"
+)
+
+// Messages that repeat while the connector waits.
+const (
+	StartWaits   = "still not streaming"
+	PollWaits    = "still no poll has finished"
+	StandbyWaits = "delivery waits for a synchronous standby"
+	SourceWarns  = "PostgreSQL keeps warning on the replication stream, and may be holding it back"
+)

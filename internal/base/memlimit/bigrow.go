@@ -1,11 +1,3 @@
-// Package bigrow keeps a huge row from exhausting the memory (DESIGN, invariant 8).
-//
-// PostgreSQL sends a row as one message of up to 1 GiB, and the driver holds a message whole. A RowReader below the
-// driver cuts the largest values of such a row to their beginning, size and SHA-256. The router never encodes a cut
-// value: it makes the row a dead letter, unless the column is not sent.
-//
-// A cut value is marked in its own bytes, so the mark follows it into every buffer and cache. It ends in a zero byte,
-// which no text does. Two cut values are equal if the originals are.
 package memlimit
 
 import (
@@ -13,6 +5,15 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 )
+
+// The code in bigrow*.go keeps a huge row from exhausting the memory (DESIGN, invariant 8).
+//
+// PostgreSQL sends a row as one message of up to 1 GiB, and the driver holds a message whole. A RowReader below the
+// driver cuts the largest values of such a row to their beginning, size and SHA-256. The router never encodes a cut
+// value: it makes the row a dead letter, unless the column is not sent.
+//
+// A cut value is marked in its own bytes, so the mark follows it into every buffer and cache. It ends in a zero byte,
+// which no text does. Two cut values are equal if the originals are.
 
 const (
 	// RowLimit is the size of the largest row that is held whole. No Kafka record can be larger.

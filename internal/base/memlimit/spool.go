@@ -1,4 +1,3 @@
-// Package spool keeps bytes that are written once and read once, in memory or in a temporary file.
 package memlimit
 
 import (

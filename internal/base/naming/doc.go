@@ -1,10 +1,3 @@
-// Package template parses the templates for topic names and record keys. Configuration checks and routing both use it,
-// so they agree on the syntax.
-//
-// A template is literal text with fields in braces. A field's functions apply from left to right:
-//
-//	{prefix}.{schema}.{table}
-//	{tenant|default:none}.{event_type|lower|replace:.v2:}
-//
-// A backslash escapes the characters { } | : and \. The caller decides which fields exist.
+// Package naming has the rules about names. It parses the templates for topics and keys, makes a table's name fit for
+// a topic, and recognizes the usual names of outbox columns and of secrets.
 package naming

@@ -1,5 +1,3 @@
-// Package outboxname holds the names that outbox tables usually give their columns and values. They serve for
-// suggestions and warnings only. A running connector never maps a column by them, so a new name moves no topic or key.
 package naming
 
 import (
@@ -7,6 +5,9 @@ import (
 	"slices"
 	"strings"
 )
+
+// This file holds the names that outbox tables usually give their columns and values. They serve for
+// suggestions and warnings only. A running connector never maps a column by them, so a new name moves no topic or key.
 
 // Names lists folded names, the most specific first.
 type Names []string
@@ -55,10 +56,10 @@ var (
 	HeadersColumns     = list(`headers kafkaheaders messageheaders eventheaders metadata eventmetadata meta`)
 	HeaderNameColumns  = list(`kafkaheaderkeys headerkeys headernames`)
 	HeaderValueColumns = list(`kafkaheadervalues headervalues`)
-	// DelayColumns columns hold the time before which a framework does not send a row.
+	// DelayColumns hold the time before which a framework does not send a row.
 	DelayColumns = list(`availableat enqueuetime scheduledat scheduledfor deliverat notbefore`)
 
-	// MarkTimeColumns, MarkFlagColumns and StatusColumns columns show whether a row was published.
+	// MarkTimeColumns, MarkFlagColumns and StatusColumns show whether a row was published.
 	MarkTimeColumns = list(`publishedat publishedon publishedonutc publisheddate processedat processedon processedonutc
 		processedatutc processeddate sentat senton dispatchedat dispatchedon relayedat completedat completiondate
 		deliveredat`)

@@ -1,5 +1,3 @@
-// Package secretname recognizes the columns that are named like a password, a key or a similar secret, and those in
-// which an audit table keeps copies of other tables' rows.
 package naming
 
 import (
@@ -7,6 +5,9 @@ import (
 	"slices"
 	"strings"
 )
+
+// This file recognizes the columns that are named like a password, a key or a similar secret, and those in
+// which an audit table keeps copies of other tables' rows.
 
 // CategoryUUID is the category of the type uuid. The other categories are those of pg_type.typcategory.
 const CategoryUUID = "uuid"

@@ -1,4 +1,3 @@
-// Package topicname turns the name of a schema or table into a part of a topic name.
 package naming
 
 import (

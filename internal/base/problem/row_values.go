@@ -1,7 +1,3 @@
-// Package rowvalue removes the values of rows from messages, for an admin port that has no token.
-//
-// A message gets a value in two ways: walrelay puts it in double quotes or into a JSON object, or an error of
-// PostgreSQL has it in any form. So a new message must quote a value.
 package problem
 
 import (
@@ -9,6 +5,11 @@ import (
 	"slices"
 	"strings"
 )
+
+// This file removes the values of rows from messages, for an admin port that has no token.
+//
+// A message gets a value in two ways: walrelay puts it in double quotes or into a JSON object, or an error of
+// PostgreSQL has it in any form. So a new message must quote a value.
 
 // HiddenValue stands for a value.
 const HiddenValue = "(hidden)"

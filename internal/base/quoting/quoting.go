@@ -4,6 +4,8 @@
 package quoting
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -119,4 +121,40 @@ func terminal(s, keep string) string {
 		}
 	}
 	return b.String()
+}
+
+// SQLBody puts the code of a function in dollar quotes, with a tag that the code cannot end.
+func SQLBody(code string) string {
+	tag := "$$"
+	for i := 0; strings.Contains(code+"$", tag); i++ {
+		tag = fmt.Sprintf("$f%d$", i)
+	}
+	return tag + code + tag
+}
+
+// SQLDo returns the statement that runs a block of PL/pgSQL, whatever names and strings it contains.
+func SQLDo(block string) string { return "DO " + SQLBody(" "+block+" ") }
+
+// ScalarText returns the text of a valid JSON scalar, or nil for null.
+func ScalarText(v []byte) []byte {
+	switch {
+	case v[0] == 'n':
+		return nil
+	case v[0] != '"':
+		return v
+	case bytes.IndexByte(v, '\\') < 0:
+		return v[1 : len(v)-1]
+	}
+	var text string
+	_ = json.Unmarshal(v, &text) // v is valid
+	return []byte(text)
+}
+
+// AppendPartitionValue appends a JSON scalar to the bytes whose hash chooses a record's partition. index is the place
+// of its column in partition-by. The result must never change, or keys would move to other partitions.
+func AppendPartitionValue(hashed []byte, index int, value []byte) []byte {
+	if index > 0 {
+		hashed = append(hashed, 0) // text has no zero bytes
+	}
+	return append(hashed, ScalarText(value)...)
 }

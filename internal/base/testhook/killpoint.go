@@ -1,10 +1,3 @@
-// Package killpoint lets a test kill the process at a numbered step of a delivery.
-//
-// An external SIGKILL arrives at a random moment. The critical windows, such as between the broker's commit and our
-// handling of it, last microseconds and are rarely hit. So the code marks them, and the process kills itself the
-// n-th time it reaches one.
-//
-// Unless a step is armed, which never happens in production, KillAt costs one atomic load and a branch.
 package testhook
 
 import (
@@ -15,6 +8,14 @@ import (
 	"sync/atomic"
 	"syscall"
 )
+
+// This file lets a test kill the process at a numbered step of a delivery.
+//
+// An external SIGKILL arrives at a random moment. The critical windows, such as between the broker's commit and our
+// handling of it, last microseconds and are rarely hit. So the code marks them, and the process kills itself the
+// n-th time it reaches one.
+//
+// Unless a step is armed, which never happens in production, KillAt costs one atomic load and a branch.
 
 // KillEnv is the environment variable whose value main passes to ArmKill.
 const KillEnv = "WALRELAY_TEST_KILL_AT"

@@ -1,7 +1,3 @@
-// Package pollhold lets a test hold back the catalog polls of a running connector, so that it need not race them.
-//
-// Both sides lock one file. A poll has a shared lock while it runs, and the test takes an exclusive one. The poll at
-// the start of a session is never held.
 package testhook
 
 import (
@@ -10,6 +6,11 @@ import (
 	"os"
 	"syscall"
 )
+
+// This file lets a test hold back the catalog polls of a running connector, so that it need not race them.
+//
+// Both sides lock one file. A poll has a shared lock while it runs, and the test takes an exclusive one. The poll at
+// the start of a session is never held.
 
 // PollHoldEnv is the environment variable that names the PollHold.
 const PollHoldEnv = "WALRELAY_TEST_POLL_HOLD"

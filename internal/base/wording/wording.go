@@ -1,9 +1,12 @@
-// Package wording helps to write messages: it shortens lists, and finds the name that was probably meant.
+// Package wording helps to write messages for people. It shortens and groups lists, formats quantities, breaks long
+// lines, and finds the name that was probably meant.
 package wording
 
 import (
 	"fmt"
+	"math"
 	"strings"
+	"time"
 )
 
 // List joins the first limit names with commas, and counts the others.
@@ -45,4 +48,44 @@ func Distance[T byte | rune](p, n []T, globs bool) int {
 		}
 	}
 	return row[len(n)]
+}
+
+// GroupBy returns the items that have the same key, in the order of their first members.
+func GroupBy[T any](items []T, key func(T) string) (groups [][]T) {
+	indexes := map[string]int{}
+	for _, item := range items {
+		k := key(item)
+		if _, known := indexes[k]; !known {
+			indexes[k], groups = len(groups), append(groups, nil)
+		}
+		groups[indexes[k]] = append(groups[indexes[k]], item)
+	}
+	return groups
+}
+
+// Duration formats d with about two significant digits.
+func Duration(d time.Duration) string {
+	switch {
+	case d < 10*time.Second:
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	case d < 2*time.Minute:
+		return fmt.Sprintf("%.0f s", d.Seconds())
+	case d < 2*time.Hour:
+		return fmt.Sprintf("%.0f min", d.Minutes())
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%.1f h", d.Hours())
+	}
+	return fmt.Sprintf("%.1f days", d.Hours()/24)
+}
+
+// Bytes formats a byte count with up to four significant digits.
+func Bytes(n int64) string {
+	v := float64(n)
+	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
+		if math.Abs(v) < 1024 {
+			return fmt.Sprintf("%.4g %s", v, unit)
+		}
+		v /= 1024
+	}
+	return fmt.Sprintf("%.4g TiB", v)
 }

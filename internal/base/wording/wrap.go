@@ -1,4 +1,3 @@
-// Package wrap breaks the long lines of messages, and of scripts for an administrator. It changes only white space.
 package wording
 
 import (
@@ -6,6 +5,8 @@ import (
 	"slices"
 	"strings"
 )
+
+// This file breaks the long lines of messages, and of scripts for an administrator. It changes only white space.
 
 // LineWidth is the limit for a line. Only a single word, name or string can exceed it.
 const LineWidth = 120

@@ -10,6 +10,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -160,4 +162,38 @@ func (c *outboxes) dueBacklog(t *outbox.Table) string {
 		return snapshot.BacklogNone
 	}
 	return backlog
+}
+
+// checkConstraints reports the CHECK constraints that keep delivered rows from being marked.
+func (c *outboxes) checkConstraints(ctx context.Context, t *outbox.Table) error {
+	if t.After != connector.AfterMark || t.Mark == "" {
+		return nil
+	}
+	obstacles, err := t.MarkObstacles(ctx, c.conn)
+	for _, o := range obstacles {
+		status, verb := Warning, "may reject"
+		if o.Certain {
+			status, verb = Problem, "rejects"
+		}
+		f := c.addAbout("outbox-constraint-rejects-mark", t.String(), status,
+			"constraint %s of outbox %s %s a row in which only %s is set, so delivered "+
+				"rows would stay pending, and the slot would retain WAL", o.Constraint, t, verb, t.Mark)
+		f.SetRemedy("set after: delete in its outbox entry, or run: " +
+			problem.Run("ALTER TABLE "+t.PrintableSQL()+" DROP CONSTRAINT "+quoting.SQLName(o.Constraint)))
+	}
+	return err
+}
+
+// checkMappingStore is checkCheckpoint for a connector that polls. It runs without that topic too, so a cluster that
+// cannot have the topic gets only a warning.
+func (k *cluster) checkMappingStore(ctx context.Context) *kafka.Store {
+	first := len(k.found)
+	store := k.checkCheckpoint(ctx)
+	for i := range k.found[first:] {
+		if f := &k.found[first+i]; f.Status == Problem && f.Fix == "" {
+			const preface = "the outbox mappings cannot be stored: "
+			f.Status, f.Message, f.what = Warning, preface+f.Message, preface+f.statement()
+		}
+	}
+	return store
 }

@@ -1,6 +1,7 @@
-// Package sandbox implements walrelay dev. It starts the demo's servers, runs an application's migrations, and
-// supervises "walrelay run" as a child process. The connector has no development mode: if a migration removes what its
-// checkpoint depends on, the supervisor removes that checkpoint too, and starts a new connector.
+// Package sandbox implements walrelay dev, which runs a connector on temporary servers. It starts the demo's servers,
+// runs an application's migrations, and supervises "walrelay run" as a child process. The connector has no development
+// mode: if a migration removes what its checkpoint depends on, the supervisor removes that checkpoint too, and starts a
+// new connector.
 package sandbox
 
 import (

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -12,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 )
 
 // Hosted brokers charge for each partition, and some allow only 120. But adding partitions later moves keys, so the
@@ -116,4 +118,43 @@ func (d Draft) partitionsYAML() string {
 		return text
 	}
 	return text + "  overrides:\n" + overrides.String()
+}
+
+// childrenYAML returns the line for source.children, if a chosen table has INHERITS children.
+func (d Draft) childrenYAML() string {
+	chosen := map[uint32]bool{}
+	for _, t := range d.tables {
+		chosen[t.oid] = d.captures(t)
+	}
+	for _, parents := range d.inheritance {
+		if slices.ContainsFunc(parents, func(oid uint32) bool { return chosen[oid] }) {
+			return "  children: follow  # INHERITS children use their parent's topic; if their keys overlap, write separate\n"
+		}
+	}
+	return ""
+}
+
+// readPartitionsKey gives a table without a key the primary key that all its partitions have.
+func (t *Table) readPartitionsKey(ctx context.Context, conn *replication.Conn, rel *replication.Relation) error {
+	key, err := lookup.PartitionsKey(ctx, conn, rel)
+	for _, i := range key {
+		t.Key, t.keyOfPartitions = append(t.Key, rel.Columns[i].Name), true
+	}
+	return err
+}
+
+// keysYAML returns source.keys for the chosen tables whose key only their partitions have.
+func (d Draft) keysYAML() string {
+	// A pattern would replace the primary key of any other table that it covers.
+	needsKey := func(t *Table) bool { return t.keyOfPartitions && d.captures(t) }
+	groups := d.groupOnly(needsKey, func(t *Table) string { return sequence(t.Key) })
+	if len(groups) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	b.WriteString("  keys:  # the primary key of each partition; a value must not occur in two partitions\n")
+	for _, g := range groups {
+		b.WriteString("    " + quoting.YAMLKey(g.key()) + ": " + sequence(g.tables[0].Key) + "\n")
+	}
+	return b.String()
 }

@@ -1,9 +1,3 @@
-// Package catchup reads a backlog through SQL, on temporary copies of the slot. A walsender spends two thirds of its
-// time on sending each message by itself; pg_logical_slot_get_binary_changes sends the same messages in bulk.
-//
-// A pass begins after a transaction that the stream has received, and ends where the WAL ended then. Meanwhile the
-// walsender is not read, but keeps the slot, which is the lease, and receives the confirmed LSNs. It cannot skip what
-// the pass has sent, so a pass that has sent anything ends the stream. See replication/DESIGN.md.
 package pastwal
 
 import (
@@ -20,6 +14,13 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 )
+
+// The code in catchup*.go reads a backlog through SQL, on temporary copies of the slot. A walsender spends two thirds
+// of its time on sending each message by itself; pg_logical_slot_get_binary_changes sends the same messages in bulk.
+//
+// A pass begins after a transaction that the stream has received, and ends where the WAL ended then. Meanwhile the
+// walsender is not read, but keeps the slot, which is the lease, and receives the confirmed LSNs. It cannot skip what
+// the pass has sent, so a pass that has sent anything ends the stream. See replication/DESIGN.md.
 
 // ErrPassEnded ends a stream after a pass. A new stream continues from what was delivered.
 var ErrPassEnded = errors.New("a backlog was read; starting a new walsender")

@@ -1,5 +1,5 @@
 // Package pastwal reads the WAL that a connector's slots retain, without moving them. A replay and a move of the
-// checkpoint find their positions with it.
+// checkpoint find their positions with a [Reader]. A stream that is far behind reads its backlog with a [CatchUp].
 package pastwal
 
 import (

@@ -1,6 +1,3 @@
-// Package evidence has the rules by which verify and recover tell an event that was never sent from one that retention
-// has removed: what a topic still has, which times of rows are true, and what an xmin shows. The DESIGN.md of package
-// recovery explains them.
 package absent
 
 import (
@@ -12,6 +9,10 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
+
+// The code in evidence*.go has the rules by which verify and recover tell an event that was never sent from one that
+// retention has removed: what a topic still has, which times of rows are true, and what an xmin shows. The DESIGN.md of
+// package recovery explains them.
 
 // Retention is what an event topic still has. It describes the shortest partition, because a key may have had any of
 // them.

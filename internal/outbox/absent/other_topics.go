@@ -52,3 +52,14 @@ func HasOneOutbox(cp checkpoint.Checkpoint, o router.Options) bool {
 func IsUUID(id []byte) bool {
 	return len(id) == 36 && id[8] == '-' && id[13] == '-' && id[18] == '-' && id[23] == '-'
 }
+
+// FormerTopics returns the used topics that an outbox could choose before its table or schema was renamed.
+func FormerTopics(cp checkpoint.Checkpoint, o router.Options, state gapstate.State, entry *outbox.Options) []string {
+	names, _ := state.FormerNames(entry)
+	return slices.DeleteFunc(gapstate.EventTopics(cp, o), func(topic string) bool {
+		return !slices.ContainsFunc(names, func(name string) bool {
+			schema, table, _ := strings.Cut(name, ".")
+			return PatternOf(o, entry, schema, table).Fits(topic)
+		})
+	})
+}

@@ -1,3 +1,3 @@
-// Package undelivered keeps the events that have become dead letters visible, and sends or dismisses them on request.
-// See DESIGN.md.
+// Package undelivered handles the events that cannot be delivered. Such an event waits, or becomes a dead letter. A
+// dead letter stays visible until an operator has it sent or dismisses it; see DESIGN.md.
 package undelivered

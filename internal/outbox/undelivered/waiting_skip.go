@@ -24,7 +24,7 @@ type Skip struct {
 
 var tokenForm = regexp.MustCompile(`^[0-9a-f]{12}-[0-9a-f]{12}$`)
 
-// IsSkipToken reports whether text has the form of Error.Token.
+// IsSkipToken reports whether text has the form of WaitError.Token.
 func IsSkipToken(text string) bool { return tokenForm.MatchString(text) }
 
 func (s Skip) covers(token string, e *WaitError) bool {
@@ -37,7 +37,7 @@ func (s Skip) covers(token string, e *WaitError) bool {
 	return s.All && e.Commit <= s.Until && strings.HasSuffix(s.Token, "-"+e.Cause())
 }
 
-// SkipOrWait returns nil if one of skips covers the event, and otherwise its *Error.
+// SkipOrWait returns nil if one of skips covers the event, and otherwise its *WaitError.
 func SkipOrWait(event extras.FailedEvent, skips ...Skip) error {
 	_, err := find(event, skips)
 	return err
@@ -68,7 +68,7 @@ type Skips struct {
 	next int64
 }
 
-// Decide is like the function, with the skips of store.
+// Decide is like SkipOrWait, with the skips of store.
 func (s *Skips) Decide(ctx context.Context, store SkipStore, event extras.FailedEvent) error {
 	_, err := s.find(ctx, store, event)
 	return err

@@ -21,7 +21,7 @@ type tally struct {
 	ledger     Ledger
 }
 
-// Watch shows the open letters on a Board until ctx ends. It is for a connector without a checkpoint.
+// Watch shows the open letters on a LedgerBoard until ctx ends. It is for a connector without a checkpoint.
 func (l Letters) Watch(ctx context.Context, board *LedgerBoard, log zerolog.Logger) {
 	var t tally
 	for {

@@ -1,2 +1,2 @@
-// Package admin is the read-only HTTP server for metrics, health and status.
+// Package admin is the read-only HTTP server for metrics, health, the status and the status page.
 package admin

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/pprof"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -121,4 +122,16 @@ func write(w http.ResponseWriter, code int, kind, text string) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(code)
 	_, _ = io.WriteString(w, text) // fails only if the client disconnected
+}
+
+// profilesPath is where Go's tools expect the profiles.
+const profilesPath = "/debug/pprof/"
+
+// newProfilesHandler serves Go's profiles. It leaves out the command line, which may have a password.
+func newProfilesHandler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc(profilesPath, pprof.Index)
+	mux.HandleFunc(profilesPath+"profile", pprof.Profile)
+	mux.HandleFunc(profilesPath+"trace", pprof.Trace)
+	return mux
 }

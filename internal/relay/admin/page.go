@@ -18,6 +18,11 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 )
 
+// The code in page*.go serves the status page: static files, and the two endpoints that they read.
+//
+// The files contain no data and are public. The endpoints require admin.token if there is one. Anything that can
+// contain a row's values is served only if there is one.
+
 //go:embed assets
 var assets embed.FS
 

@@ -1,3 +1,3 @@
 // Package audit decides when the running connector compares a table with its topic, what it reports, and what it
-// repairs. Package verify compares, and package difference sends. See DESIGN.md.
+// repairs. Package verify compares, and a sweep.Sender sends. See DESIGN.md.
 package audit

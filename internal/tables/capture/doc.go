@@ -5,6 +5,6 @@
 //   - A [Planner] queries the catalog to decide what a session must read.
 //   - A [Coordinator] runs in the relay's loop. It sees each change, and adds snapshot rows to the batches.
 //   - A [CatalogWatcher] runs on another goroutine and produces an [Update] for the Coordinator.
-//   - The packages in detect notice, those in tablestate remember and decide, and those in repair act.
+//   - Packages membership, content and partitions notice, tablestate remembers and decides, and repair acts.
 //   - [State] is the only part that outlives a session.
 package capture

@@ -1,7 +1,3 @@
-// Package signals turns the rows of Debezium's signal table into snapshot requests. It does no I/O.
-//
-// A signal's requests are written to the checkpoint topic by the Kafka transaction that moves the position past its
-// row. So they exist exactly once, and from then on they are like those of walrelay snapshot.
 package capture
 
 import (
@@ -16,6 +12,11 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 )
+
+// This file, with signal_requests.go, turns the rows of Debezium's signal table into snapshot requests. It does no I/O.
+//
+// A signal's requests are written to the checkpoint topic by the Kafka transaction that moves the position past its
+// row. So they exist exactly once, and from then on they are like those of walrelay snapshot.
 
 // The types of signals that are not controls.
 const (

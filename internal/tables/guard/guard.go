@@ -1,7 +1,10 @@
-// Package guard defines the event triggers that the script of check --fix installs. PostgreSQL rejects UPDATE and DELETE
-// on a published table without a replica identity. A trigger gives such a table REPLICA IDENTITY FULL, in the statement
-// that took its identity away. If the same session then adds a primary key, the table returns to DEFAULT. A further
-// trigger publishes new outbox tables, whose first events would otherwise be missing from the stream.
+// Package guard defines what the script of check --fix installs in the database: event triggers, and a function that
+// publishes the tables of other owners (see publisher.go).
+//
+// PostgreSQL rejects UPDATE and DELETE on a published table without a replica identity. A trigger gives such a table
+// REPLICA IDENTITY FULL, in the statement that took its identity away. If the same session then adds a primary key, the
+// table returns to DEFAULT. A further trigger publishes new outbox tables, whose first events would otherwise be
+// missing from the stream.
 //
 // Invariants:
 //

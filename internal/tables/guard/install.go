@@ -78,3 +78,57 @@ func (g Guard) InstallHidden(ctx context.Context, conn *replication.Conn) error 
 	}
 	return nil
 }
+
+const (
+	aboutIdentities = `
+  - If a migration takes the key from a published table, PostgreSQL rejects every UPDATE and DELETE on that table.
+    Two event triggers prevent that: they set REPLICA IDENTITY FULL on the table, inside the migration.
+    From PostgreSQL 18 on, they reject a new generated column that would make those statements fail under FULL.`
+
+	aboutOutboxes = `
+  - If a migration creates or replaces an outbox, an event trigger publishes the table, so that no event is missed.
+    It grants walrelay's role the rights on that table. It rejects a migration that would lose or repeat events.`
+
+	aboutRunning = `
+  - It guards only this connector. Each other connector of the database needs its own script.
+As whom it runs: as you, who run this script (SECURITY DEFINER), after the DDL statements of every role.
+  If you may not create event triggers, the script skips the guard. Its functions read no rows of your tables.
+How to leave it out: add guard-not-set-up under accept in the connector's file, and print this script again.
+How to remove it:
+  `
+
+	aboutMoves = `
+RDS and Azure refuse a major upgrade while event triggers exist. Remove the guard for that time.
+A role that may not create event triggers restores a dump of this database without them:
+  pg_restore -l DUMP | grep -v ' EVENT TRIGGER ' > list
+  pg_restore -L list --no-owner --no-acl -d DATABASE DUMP`
+)
+
+// Describe returns what an administrator must know before installing the guard.
+func (g Guard) Describe() string {
+	text := "What the guard does:"
+	if !g.OnlyOutboxes {
+		text += aboutIdentities
+	}
+	if len(g.Outboxes) > 0 {
+		text += aboutOutboxes
+	}
+	return text + aboutRunning + g.DropSQL() + ";" + aboutMoves
+}
+
+// MissingRoles returns the roles whose rights the owner of the installed guard lacks. Only its owner
+// may alter a table or a publication, and a managed service's administrator is no superuser.
+func (g Guard) MissingRoles(ctx context.Context, conn *replication.Conn, tables []uint32) (roles []string, err error) {
+	err = conn.QueryRow(ctx, `
+SELECT ARRAY(
+  SELECT pg_catalog.pg_get_userbyid(needed)::text FROM (
+    SELECT relowner FROM pg_catalog.pg_class WHERE oid = ANY ($2)
+    UNION SELECT pubowner FROM pg_catalog.pg_publication WHERE $3 AND pubname IN ($4, $5)) o (needed)
+   WHERE NOT pg_catalog.pg_has_role(f.proowner, needed, 'USAGE') ORDER BY 1)
+  FROM pg_catalog.pg_proc f WHERE f.proname = $1::text::name`,
+		g.Name(), tables, len(g.Outboxes) > 0, g.Publication, g.Publication+replication.InsertSuffix).Scan(&roles)
+	if err != nil {
+		return nil, fmt.Errorf("read the rights of event trigger %s: %w", g.Name(), err)
+	}
+	return roles, nil
+}

@@ -1,13 +1,3 @@
-// Package publisher defines the function through which a connector publishes tables that its role does not own.
-//
-// PostgreSQL lets only a table's owner add it to a publication. A superuser can delegate that one step with a
-// SECURITY DEFINER function. Invariants:
-//
-//  1. Only the connector calls it, for a table that has passed the survey. Nothing runs in the application's
-//     transactions, and a table without a replica identity does not get its updates published.
-//  2. It takes no SQL from its caller, and so no row filter: that would run with the rights of its owner.
-//  3. It accepts only the tables that source.tables selected when it was created. Its comment repeats that pattern, so
-//     that any role can tell what it accepts.
 package guard
 
 import (
@@ -21,10 +11,19 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-const publisherSchema = "walrelay_admin"
+// This file defines the function through which a connector publishes tables that its role does not own.
+//
+// PostgreSQL lets only a table's owner add it to a publication. A superuser can delegate that one step with a
+// SECURITY DEFINER function. Invariants:
+//
+//  1. Only the connector calls it, for a table that has passed the survey. Nothing runs in the application's
+//     transactions, and a table without a replica identity does not get its updates published.
+//  2. It takes no SQL from its caller, and so no row filter: that would run with the rights of its owner.
+//  3. It accepts only the tables that source.tables selected when it was created. Its comment repeats that pattern, so
+//     that any role can tell what it accepts.
 
 // PublisherName returns the quoted name of the function for a publication.
-func PublisherName(publication string) string { return quoting.SQLName(publisherSchema, publication) }
+func PublisherName(publication string) string { return quoting.SQLName(schema, publication) }
 
 // PublisherInstalledSQL returns a query for the columns owner and pattern of the function, if the role may call it. The
 // arguments are SQL expressions. Anybody may have created a function of that name, so it counts only if the owners of
@@ -38,7 +37,7 @@ SELECT f.proowner AS owner, pg_catalog.obj_description(f.oid, 'pg_proc') AS patt
    AND pg_catalog.has_schema_privilege(%[3]s, s.oid, 'USAGE')
    AND pg_catalog.has_function_privilege(%[3]s, f.oid, 'EXECUTE')
    AND pg_catalog.pg_has_role(f.proowner, g.name, 'USAGE') AND pg_catalog.pg_has_role(s.nspowner, g.name, 'USAGE')`,
-		publisherSchema, publication, role, catalogsql.Grantee(role))
+		schema, publication, role, catalogsql.Grantee(role))
 }
 
 // PublisherAcceptsSQL returns the condition that a pattern matches the table c. A schema with a dot in its name could
@@ -132,6 +131,6 @@ CREATE FUNCTION %[2]s RETURNS void
 COMMENT ON FUNCTION %[2]s IS %[5]s;
 REVOKE ALL ON FUNCTION %[2]s FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION %[2]s TO %[3]s;
-COMMIT`, publisherSchema, PublisherName(publication)+"(relation oid, inserts_only boolean)", quoting.SQLName(role),
+COMMIT`, schema, PublisherName(publication)+"(relation oid, inserts_only boolean)", quoting.SQLName(role),
 		quoting.SQLBody(code), pattern))
 }

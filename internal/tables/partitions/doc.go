@@ -3,4 +3,6 @@
 //
 // A [Watcher] finds them in the catalog. A [Tracker] schedules a read of attached partitions, and reports rows that
 // left a table without a delete.
+//
+// A [ChildTracker] accounts for the rows of INHERITS children that leave their parent.
 package partitions

@@ -1,6 +1,9 @@
 package stale
 
-import "github.com/walrelay/walrelay/replication"
+import (
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
+)
 
 // The values in this file are identifiers in checkpoints, although many read like sentences. Never change one: reword
 // messages in wording.go and remedy.go. A new value needs only a word.
@@ -183,3 +186,12 @@ const (
 	SendMarked        Remedy = "send-marked"
 	AskApplication    Remedy = "ask-application"
 )
+
+// lostCommits begins the subject of a Lost mark for events that never happened. It is stored.
+const lostCommits = "commits "
+
+// LostCommitsAt returns the mark of an outbox whose topics have events of commits that the server has lost. lsn is
+// where the connector continues.
+func LostCommitsAt(lsn checkpoint.LSN) Mark {
+	return Mark{Kind: Lost, Subject: Subject(lostCommits + lsn.String()), Remedy: FixConsumers}
+}

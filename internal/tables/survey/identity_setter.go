@@ -1,7 +1,3 @@
-// Package identity sets the replica identities of source.replica-identity.
-//
-// The application must not notice. So a statement gives up on a lock quickly, and no table gets an identity under which
-// UPDATE and DELETE would fail.
 package survey
 
 import (
@@ -21,6 +17,11 @@ import (
 	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
+
+// This file, with identity_trial.go, sets the replica identities of source.replica-identity.
+//
+// The application must not notice. So a statement gives up on a lock quickly, and no table gets an identity under which
+// UPDATE and DELETE would fail.
 
 const (
 	// lockTimeout is how long the application's statements can queue behind an ALTER TABLE that waits.

@@ -12,8 +12,8 @@ import (
 )
 
 // IdentityTrial tells whether UPDATE and DELETE work on a published table under a replica identity. PostgreSQL accepts
-// any identity, and applies its rules only to the next write (CheckCmdReplicaIdentity). Trial applies them to the
-// catalog, so it needs neither a lock nor a right. What holds for one partition counts for its whole table.
+// any identity, and applies its rules only to the next write (CheckCmdReplicaIdentity). IdentityTrial applies them to
+// the catalog, so it needs neither a lock nor a right. What holds for one partition counts for its whole table.
 type IdentityTrial map[uint32][]demand
 
 // demand is what one publication requires of a table's identity. Each list has the names of columns.

@@ -16,7 +16,7 @@ import (
 type rights struct {
 	owned, readable bool
 	secured         bool // row-level security hides rows
-	delegated       bool // the function of package publisher accepts the table
+	delegated       bool // the publisher function of package guard accepts the table
 }
 
 // rightsSQL names the role, because a migration is tried as another one.

@@ -100,7 +100,7 @@ func (s *Surveyor) columnNames(
 	if !s.o.Router.WithholdSecrets || len(tables) == 0 {
 		return names, nil
 	}
-	// The lineage asks for all tables too, and relist keeps one result for both.
+	// The lineage asks for all tables too, and postgres.Relist keeps one result for both.
 	all, wanted := tablesByOID(v.all), tablesByOID(tables)
 	numbered, err := replication.NumberedColumns(ctx, v.in.Conn, nil, oidsOf(all))
 	for _, t := range numbered {

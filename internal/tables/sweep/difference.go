@@ -1,11 +1,15 @@
-// Package difference sends what a comparison has found, for automatic repairs and for the audit: first the deletes of
-// the extra keys, and then the rows that are missing or differ. See ../DESIGN.md.
 package sweep
 
 import (
+	"slices"
+
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/snapshot"
 )
+
+// This file sends what a comparison has found, for automatic repairs and for the audit: first the deletes of
+// the extra keys, and then the rows that are missing or differ. See ../repair/DESIGN.md.
 
 // KeyReader has the Merger send single rows.
 type KeyReader interface {
@@ -135,4 +139,32 @@ func (h host) Swept(t Table, _ checkpoint.Repair, o Outcome) {
 	delete(h.deleting, t.String())
 	d.deleting = false
 	d.OnDeleted(t, o)
+}
+
+// keysPerRead is well below the number of keys at which the Merger reads a whole table instead.
+const keysPerRead = 2000
+
+// KeyList is a compact list of the values of keys. Each value is in the form of fold.AppendBytes.
+type KeyList []byte
+
+// Add appends keys.
+func (k *KeyList) Add(keys [][]string) {
+	for _, text := range slices.Concat(keys...) {
+		*k = fold.AppendBytes(*k, []byte(text))
+	}
+}
+
+// Take removes as many keys of a width as one read can have, and returns them.
+func (k *KeyList) Take(columns int) (keys [][]string) {
+	const maxBytes = 1 << 20
+	for before := len(*k); len(*k) > 0 && len(keys) < keysPerRead && before-len(*k) < maxBytes; {
+		key := make([]string, columns)
+		for i := range key {
+			var text []byte
+			text, *k = fold.CutBytes(*k)
+			key[i] = string(text)
+		}
+		keys = append(keys, key)
+	}
+	return keys
 }

@@ -1,4 +1,3 @@
-// Package auditstate is what the audit stores about a table.
 package tablestate
 
 import (
@@ -9,6 +8,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
+
+// This file has what the audit stores about a table.
 
 // AuditState is the content of checkpoint.Member.Audit. It holds no decision to send a record.
 type AuditState struct {

@@ -7,6 +7,9 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
+// The code in policy*.go has the decisions about a table's repair, as pure functions: which state a table is in, what a
+// need causes, and whether a key may be deleted. The connector, verify and check --migration all ask it.
+
 // The causes of a repair. They are the values of the header repair and of the metric label reason.
 const (
 	CauseGap       = "gap"       // the stream lacks changes

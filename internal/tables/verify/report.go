@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -289,4 +290,20 @@ func (t *TableReport) write(b *strings.Builder) {
 	if n := t.Differences() - t.Undelivered - int64(len(t.Found)); n > 0 {
 		fmt.Fprintf(b, "  and %d more\n", n)
 	}
+}
+
+// At returns a copy of r whose advice has complete commands. Keys and values stay as they are.
+func (r Report) At(local advise.Local) *Report {
+	complete := func(notes []string) (completed []string) {
+		for _, note := range notes {
+			completed = append(completed, local.Complete(note))
+		}
+		return completed
+	}
+	r.Notes, r.Tables = complete(r.Notes), slices.Clone(r.Tables)
+	for i := range r.Tables {
+		t := &r.Tables[i]
+		t.Remedy, t.Notes, t.refusal = local.Complete(t.Remedy), complete(t.Notes), local.Message(t.refusal)
+	}
+	return &r
 }

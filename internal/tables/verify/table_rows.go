@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -201,4 +202,31 @@ func (c *tablePass) unencodable(err error) error {
 		c.report.deadLetters++
 	}
 	return nil
+}
+
+// firstRowsOf returns the table's condition in snapshot.rows, or "" if every row must be in the topic.
+func (c *tablePass) firstRowsOf(cp checkpoint.Checkpoint) string {
+	if p := cp.Tables[c.table.OID]; p.Whole || p.Request != nil && p.Request.Where == "" && !p.Cancelled {
+		return "" // the last read had all rows
+	}
+	return (&snapshot.Selection{PlanOptions: c.o.Snapshot, Lineage: c.lineage}).FirstRows(c.table)
+}
+
+// excuseLeftOut reports whether a key has no record because the first snapshot left it out, and counts it if so.
+func (w *worker) excuseLeftOut(changes []change, rows []row) bool {
+	if len(changes) > 0 || len(rows) != 1 || !rows[0].leftOut {
+		return false
+	}
+	w.report.leftOut++
+	return true
+}
+
+// omitExcluded keeps an order from fetching the columns that no record has.
+func (v *run) omitExcluded(o *snapshot.Order) {
+	if o.Table.Outbox || len(v.columns.Options) == 0 {
+		return
+	}
+	o.Omits = func(rel *replication.Relation) []int {
+		return v.columns.Omitted(rel, v.lineage.Ancestors(rel.OID))
+	}
 }

@@ -1,7 +1,3 @@
-// Package child starts processes that do not outlive their parent.
-//
-// The tests and the demo use it for servers, which hold ports, memory and directories; a test binary that times out
-// runs no cleanup. On Linux, the child gets a signal as soon as its parent exits, for whatever reason.
 package pgserver
 
 import (
@@ -14,6 +10,11 @@ import (
 	"syscall"
 	"time"
 )
+
+// This file starts processes that do not outlive their parent.
+//
+// The tests and the demo use it for servers, which hold ports, memory and directories; a test binary that times out
+// runs no cleanup. On Linux, the child gets a signal as soon as its parent exits, for whatever reason.
 
 // waitDelay limits how long Wait copies output after the process has exited. Grandchildren that inherited the pipe
 // may keep it open indefinitely.

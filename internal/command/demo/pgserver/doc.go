@@ -7,4 +7,6 @@
 //
 // A server can be shut down in any mode, or killed with all its children. The package never connects to it and
 // needs no client library.
+//
+// [StartChild] starts the servers, and other processes that must not outlive their parent.
 package pgserver

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -317,4 +318,19 @@ func (s *Server) waitReady(ctx context.Context, p *Child) error {
 func lastLines(text string, n int) string {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	return strings.Join(lines[max(0, len(lines)-n):], " | ")
+}
+
+// waitGone polls until the processes have exited. They are not our children, so wait(2) is not available.
+func waitGone(pids []int, limit time.Duration) error {
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for deadline := time.Now().Add(limit); ; <-tick.C {
+		pids = slices.DeleteFunc(pids, gone)
+		if len(pids) == 0 {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("wait for PostgreSQL's processes: %v are still there after %s", pids, limit)
+		}
+	}
 }
