@@ -23,7 +23,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// CleanOptions selects what Clean removes from an outbox table.
+// CleanOptions selects what CleanAll removes from an outbox table.
 type CleanOptions struct {
 	OlderThan      time.Duration
 	Batch          int // maximum number of rows per DELETE
@@ -78,14 +78,15 @@ func CleanAll(ctx context.Context, primary replication.Connector, c Config, o Cl
 			})
 		}
 	}
-	list := []Cleaned{}
+	list, session := []Cleaned{}, cleaner{primary: primary}
+	defer func() { closeQuietly(ctx, session.conn) }()
 	for _, t := range tables {
 		if t.Mark == "" && c.Policies.Of(t.String()) == connector.AfterDelete {
 			// Delivered rows are gone.
 			list = append(list, Cleaned{Table: t.String(), Dropped: []string{}, Left: []string{}})
 			continue
 		}
-		cleaned, err := Clean(ctx, primary, t, o)
+		cleaned, err := session.clean(ctx, t, o)
 		list = append(list, cleaned)
 		if err != nil {
 			problems = append(problems, err)
@@ -94,20 +95,33 @@ func CleanAll(ctx context.Context, primary replication.Connector, c Config, o Cl
 	return list, errors.Join(problems...)
 }
 
-// Clean deletes a table's published rows that are old enough, one batch per transaction. It never touches an
+// cleaner cleans one table after the other on the same connection.
+type cleaner struct {
+	primary replication.Connector
+	conn    *pgx.Conn
+}
+
+// connection replaces one that was lost, so the loss affects only one table.
+func (s *cleaner) connection(ctx context.Context) (_ *pgx.Conn, err error) {
+	if s.conn == nil || s.conn.IsClosed() {
+		s.conn, err = open(ctx, s.primary)
+	}
+	return s.conn, err
+}
+
+// clean deletes a table's published rows that are old enough, one batch per transaction. It never touches an
 // unmarked row. Age counts from the mark if that is a timestamp, otherwise from the row's creation time.
-func Clean(ctx context.Context, primary replication.Connector, t Table, o CleanOptions) (Cleaned, error) {
+func (s *cleaner) clean(ctx context.Context, t Table, o CleanOptions) (Cleaned, error) {
 	c := Cleaned{Table: t.String(), Dropped: []string{}, Left: []string{}}
 	condition, err := t.cleanable(o.OlderThan)
 	if err != nil {
 		return c, err
 	}
 	o.CheckTimeout = cmp.Or(o.CheckTimeout, time.Second)
-	conn, err := open(ctx, primary)
+	conn, err := s.connection(ctx)
 	if err != nil {
 		return c, err
 	}
-	defer func() { closeQuietly(ctx, conn) }()
 	if err := t.refuseGuess(ctx, conn); err != nil {
 		return c, err
 	}
@@ -203,7 +217,7 @@ type leaf struct {
 	name      string // quoted
 	role      string // that cleans it
 	partition bool
-	bytes     int64
+	pages     int64
 	// For a partition by range of one time column, upper is the upper bound and columnType the column's type.
 	upper, columnType string
 	// root is the partitioned table's quoted name, unless the role has the rights on the partition itself. bounds is
@@ -211,9 +225,10 @@ type leaf struct {
 	root, bounds string
 }
 
-func (t *Table) leaves(ctx context.Context, conn *pgx.Conn) ([]leaf, error) {
-	rows := catalogsql.Query(ctx, conn, `
-SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), c.relispartition, pg_relation_size(c.oid),
+// leavesSQL has ARRAY because a join with pg_partition_tree would scan all of pg_class for each table.
+const leavesSQL = `
+SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), c.relispartition,
+       pg_relation_size(c.oid) / current_setting('block_size')::int8,
        coalesce(substring(pg_get_expr(c.relpartbound, c.oid) FROM '^FOR VALUES FROM \([^,]*\) TO \(''([^'',]*)''\)$'),
          ''),
        coalesce((SELECT format_type(a.atttypid, a.atttypmod)
@@ -226,17 +241,25 @@ SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), c.relispa
        CASE WHEN has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
          AND has_table_privilege(c.oid, 'DELETE') THEN '' ELSE $2 END,
        coalesce(pg_get_partition_constraintdef(c.oid), 'true')
-  FROM pg_catalog.pg_partition_tree($1::oid::regclass) tree
-  JOIN pg_catalog.pg_class c ON c.oid = tree.relid AND tree.isleaf AND c.relkind = 'r'
-  JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+ WHERE c.oid = ANY (ARRAY(SELECT relid::oid FROM pg_catalog.pg_partition_tree($1::oid::regclass) WHERE isleaf))
+   AND c.relkind = 'r'
 UNION ALL
-SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), false, pg_relation_size(c.oid), '', '', '', ''
+SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), false,
+       pg_relation_size(c.oid) / current_setting('block_size')::int8, '', '', '', ''
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.oid = $1::oid AND c.relkind = 'r' AND NOT EXISTS (SELECT FROM pg_catalog.pg_partition_tree($1::oid::regclass))
- ORDER BY 2`, t.OID, t.PrintableSQL())
+ ORDER BY 2`
+
+// leaves is not read together with other tables. Rows are deleted by these names, so they must be current.
+func (t *Table) leaves(ctx context.Context, conn *pgx.Conn) ([]leaf, error) {
+	if err := postgres.Prepare(ctx, conn, leavesSQL); err != nil {
+		return nil, fmt.Errorf("prepare to list the partitions of %s: %w", t.String(), err)
+	}
+	rows := catalogsql.Query(ctx, conn, leavesSQL, t.OID, t.PrintableSQL())
 	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (l leaf, err error) {
 		l.role = conn.Config().User
-		err = row.Scan(&l.oid, &l.name, &l.partition, &l.bytes, &l.upper, &l.columnType, &l.root, &l.bounds)
+		err = row.Scan(&l.oid, &l.name, &l.partition, &l.pages, &l.upper, &l.columnType, &l.root, &l.bounds)
 		return l, err
 	})
 	if err != nil {
@@ -250,10 +273,6 @@ SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), false, pg
 func (l *leaf) deleteRows(
 	ctx context.Context, conn *pgx.Conn, condition string, batch int,
 ) (total int64, why string, err error) {
-	var block int64
-	if err := conn.QueryRow(ctx, "SELECT current_setting('block_size')::int8").Scan(&block); err != nil {
-		return 0, "", fmt.Errorf("read block_size: %w", err)
-	}
 	table, condition := "ONLY "+l.name, Opaque(condition)
 	if l.root != "" { // a grant on a partitioned table covers only the statements that name that table
 		table, condition = l.root, fmt.Sprintf("tableoid = %d::oid AND (%s) AND %s", l.oid, l.bounds, condition)
@@ -261,8 +280,7 @@ func (l *leaf) deleteRows(
 	sql := fmt.Sprintf(`DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
 		SELECT ctid FROM %[1]s WHERE ctid >= $1::text::tid AND ctid < $2::text::tid AND (%[2]s) LIMIT $3))
 		  AND (%[2]s)`, table, condition)
-	pages := (l.bytes + block - 1) / block
-	for from := int64(0); from < pages; from += pagesPerStep {
+	for from := int64(0); from < l.pages; from += pagesPerStep {
 		for attempt := 1; ; {
 			first, end := fmt.Sprintf("(%d,0)", from), fmt.Sprintf("(%d,0)", from+pagesPerStep)
 			tag, err := postgres.Get(ctx, conn, func() (pgconn.CommandTag, error) {

@@ -17,7 +17,34 @@ func (s *stand) clean(t Table, o CleanOptions) (Cleaned, error) {
 	if o.CheckTimeout == 0 {
 		o.CheckTimeout = 20 * time.Second // a busy machine can exceed the default
 	}
-	return Clean(s.t.Context(), replication.NewConnector(s.dsn, "walrelay_test"), t, o)
+	return s.cleaner().clean(s.t.Context(), t, o)
+}
+
+func (s *stand) cleaner() *cleaner {
+	c := &cleaner{primary: replication.NewConnector(s.dsn, "walrelay_test")}
+	s.t.Cleanup(func() { closeQuietly(s.t.Context(), c.conn) })
+	return c
+}
+
+func TestOneTablesErrorLeavesTheNextToBeCleaned(t *testing.T) {
+	for name, fault := range map[string]string{
+		"error": "RAISE 'no'", "lost connection": "PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(60)",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newStand(t, schema+`; UPDATE outbox SET published_at = now() WHERE id > 1; CREATE TABLE faulty AS TABLE outbox;
+				CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN `+fault+`; END$$;
+				CREATE TRIGGER fail BEFORE DELETE ON faulty FOR EACH ROW EXECUTE FUNCTION fail()`)
+			session, o, next := s.cleaner(), CleanOptions{Batch: 100}, byPublishedAt(s, connector.AfterMark)
+			faulty := next
+			faulty.Name, faulty.OID = "faulty", s.oid("faulty")
+			if c, err := session.clean(t.Context(), faulty, o); err == nil || c.Deleted != 0 {
+				t.Fatalf("%+v, %v; want an error", c, err)
+			}
+			if c, err := session.clean(t.Context(), next, o); err != nil || c.Deleted != 9 {
+				t.Errorf("%+v, %v; want 9 deleted rows", c, err)
+			}
+		})
+	}
 }
 
 func TestWhichRowsAreCleaned(t *testing.T) {
