@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -51,7 +52,7 @@ func (t *Table) HasPending(ctx context.Context, conn *replication.Conn) (found b
 
 // MayHaveRows reports whether a table or one of its partitions has pages. It needs no privilege on the table.
 func MayHaveRows(ctx context.Context, conn *replication.Conn, oid uint32) (may bool, err error) {
-	err = conn.QueryRow(ctx, `
+	err = postgres.QueryTable(ctx, conn, `
 SELECT EXISTS (SELECT FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+
 		replication.PartitionTreeSQL("$1::oid")+` t) r WHERE pg_catalog.pg_relation_size(relid) > 0)`, oid).Scan(&may)
 	if err != nil {

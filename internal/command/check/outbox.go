@@ -73,12 +73,12 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 	if err := postgres.Set(ctx, c.conn, limits); err != nil {
 		return err
 	}
+	defer postgres.ReadTogether(c.conn, oids)()
 	if !c.onlyLostSlot {
 		if err := c.checkBacklogs(ctx); err != nil {
 			return err
 		}
 	}
-	defer postgres.ReadTogether(c.conn, oids)()
 	relations, err := replication.Describe(ctx, c.conn, oids)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -48,7 +49,7 @@ CREATE TABLE @.outbox (id serial PRIMARY KEY, aggregate_type @.label, payload te
 				s.command(0, line)
 				return countStatements(s.PG.Server.Log()[before:])
 			}
-			measure := func(from, to int) (restart, check map[string]int) {
+			measure := func(from, to int) (restart, check, clean map[string]int) {
 				var script string
 				for i := from; i <= to; i++ {
 					script += inSchema(fmt.Sprint("t_", i), tenant)
@@ -57,16 +58,22 @@ CREATE TABLE @.outbox (id serial PRIMARY KEY, aggregate_type @.label, payload te
 				s.SetUp(s.config)
 				s.command(0, "run --until-caught-up")
 				return count("run --until-caught-up"),
-					count("check --migration " + migration + " --migration-dsn " + s.PG.DSN())
+					count("check --migration " + migration + " --migration-dsn " + s.PG.DSN()), count("outbox clean")
 			}
-			smallRestart, smallCheck := measure(1, few)
-			largeRestart, largeCheck := measure(few+1, many)
-			if len(largeCheck) == 0 || len(largeRestart) == 0 {
+			smallRestart, smallCheck, smallClean := measure(1, few)
+			largeRestart, largeCheck, largeClean := measure(few+1, many)
+			if len(largeCheck) == 0 || len(largeRestart) == 0 || len(largeClean) == 0 {
 				t.Fatal("the server has logged no statement")
 			}
 			for statement, n := range largeCheck {
 				if n != smallCheck[statement] {
 					t.Errorf("check runs this %d times, and then %d times: %s", smallCheck[statement], n, statement)
+				}
+			}
+			for statement, n := range largeClean {
+				precedesDelete := strings.Contains(statement, "pg_get_partition_constraintdef")
+				if n != smallClean[statement] && !precedesDelete {
+					t.Errorf("outbox clean runs this %d times, and then %d times: %s", smallClean[statement], n, statement)
 				}
 			}
 			// How often a running connector polls depends on the time, but one query for each tenant would show.
@@ -76,5 +83,41 @@ CREATE TABLE @.outbox (id serial PRIMARY KEY, aggregate_type @.label, payload te
 				}
 			}
 		})
+	}
+}
+
+// Before a first start, check searches the topic for the events of each outbox, until it has read some.
+func TestTheCatalogStatementsDoNotGrowBeforeTheFirstGrant(t *testing.T) {
+	t.Parallel()
+	const tenant = `CREATE SCHEMA @; CREATE TABLE @.outbox (id serial PRIMARY KEY, payload text, published_at timestamptz);
+INSERT INTO @.outbox (payload) VALUES ('{}');`
+	w := harness.Restricted(t, harness.Dedicated(), harness.Setting("log_statement", "all"))
+	config := w.Config("topics: {partitions: 1}\noutbox: [{table: 't_*.outbox', topic: '" + w.Name + ".events'}]")
+	w.Kafka.CreateTopic(t, w.Name+".events", 1)
+	var scripts struct {
+		Kafka string `json:"kafka_script"`
+	}
+	fix := func(from, to int) (log string) {
+		for i := from; i <= to; i++ {
+			w.SQL(inSchema(fmt.Sprint("t_", i), tenant))
+		}
+		before := len(w.PG.Server.Log())
+		p := harness.Start(t, config, "check", "--fix", "-o", "json")
+		p.Wait(longTimeout)
+		if err := json.Unmarshal([]byte(p.Stdout()), &scripts); err != nil {
+			t.Fatal(err, p.Stderr())
+		}
+		return w.PG.Server.Log()[before:]
+	}
+	fix(1, 1)
+	w.KafkaScript(scripts.Kafka) // so that the topic is visible
+	small, log := countStatements(fix(2, 3)), fix(4, 12)
+	if !strings.Contains(log, "permission denied for schema t_12") {
+		t.Fatal("the search has not reached the last tenant")
+	}
+	for statement, n := range countStatements(log) {
+		if n != small[statement] {
+			t.Errorf("check --fix runs this %d times, and then %d times: %s", small[statement], n, statement)
+		}
 	}
 }

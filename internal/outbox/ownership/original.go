@@ -96,12 +96,24 @@ func (s *Sender) findSenders(ctx context.Context, cl *kafka.Client) (found []*fo
 func (s *Sender) searchOutboxes(
 	ctx context.Context, cl *kafka.Client, finder *undelivered.Finder,
 ) (found []*formerSender, first error) {
-	tables, first := replication.Tables(ctx, finder.Conn)
-	searched := 0
+	tables, err := replication.Tables(ctx, finder.Conn)
+	if err != nil {
+		return nil, err
+	}
+	var outboxes []replication.Table
+	var names []string
 	for _, table := range tables {
-		if _, isOutbox := routeOf(s.routes, table.String()); !isOutbox {
-			continue
+		if _, isOutbox := routeOf(s.routes, table.String()); isOutbox {
+			outboxes, names = append(outboxes, table), append(names, table.String())
 		}
+	}
+	end, err := finder.Together(ctx, names) // the loop may visit all, if they are empty or not readable yet
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	searched := 0
+	for _, table := range outboxes {
 		sample, err := s.sampleOutbox(ctx, finder, table)
 		first = cmp.Or(first, err)
 		if sample != nil && len(sample.events) > 0 {
