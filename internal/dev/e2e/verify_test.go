@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -454,5 +455,29 @@ func (b *snapshotFixture) waitRead(p *harness.Proc, tables ...string) {
 		harness.WaitFor(b.t, "a checkpoint in which "+table+" is read", harness.DefaultTimeout, func() (bool, error) {
 			return b.progress(table) == checkpoint.TableDone, nil
 		})
+	}
+}
+
+// On an idle server only the background writer causes a flush of WAL that no commit follows.
+func TestVerifyDoesNotWaitForAnIdleServerToFlush(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Dedicated()).set(yamlMap{"audit": yamlMap{"enabled": false}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY) WITH (autovacuum_enabled = off); INSERT INTO t VALUES (1)")
+	c.catchUpWithAnchor()
+	c.start()
+	writer, err := strconv.Atoi(c.pg.Value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	send := func(signal syscall.Signal) {
+		if err := syscall.Kill(writer, signal); err != nil {
+			t.Fatal(err)
+		}
+	}
+	send(syscall.SIGSTOP)
+	defer send(syscall.SIGCONT)
+	c.exec(c.session(), "BEGIN; SELECT pg_logical_emit_message(true, 'padding', repeat('x', 20000))")
+	if code, out, stderr := c.command("verify", "--timeout", "20s"); code != 0 {
+		t.Errorf("exit code %d: %s%s", code, out, stderr)
 	}
 }

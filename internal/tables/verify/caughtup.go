@@ -67,7 +67,7 @@ type pendingCommit struct {
 // waitCaughtUp waits until everything that ends at or before lsn is in the topics.
 func (v *run) waitCaughtUp(ctx context.Context, lsn checkpoint.LSN) (checkpoint.Checkpoint, error) {
 	deadline := time.Now().Add(v.o.Timeout)
-	for {
+	for polls := 0; ; polls++ {
 		cp, err := v.checkpoint(ctx)
 		if err != nil || cp.Position.LSN >= lsn {
 			return cp, err
@@ -89,10 +89,33 @@ func (v *run) waitCaughtUp(ctx context.Context, lsn checkpoint.LSN) (checkpoint.
 				Remedy: "wait until it has caught up (walrelay status, /status), or wait longer with --timeout",
 			})
 		}
+		if polls == 1 { // a busy server has flushed lsn during the first pause
+			if err := v.causeFlush(ctx, lsn); err != nil {
+				v.o.Logger.Debug().Err(err).Msg("waiting for the server to flush its WAL")
+			}
+		}
 		if err := v.pause(ctx); err != nil {
 			return cp, err
 		}
 	}
+}
+
+// causeFlush commits an empty transaction if the WAL is not flushed up to lsn. Even a read can write WAL, by pruning a
+// page. The stream cannot pass that WAL, and without a commit an idle server takes up to 25 s to flush it.
+func (v *run) causeFlush(ctx context.Context, lsn checkpoint.LSN) error {
+	if v.o.forConnector || v.o.Simulated != nil { // nobody waits for an audit
+		return nil
+	}
+	conn, err := v.o.ConnectPrimary(ctx) // v.conn may be in use for the table's side
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // best effort
+	if flushed, err := flushedBefore(ctx, conn, lsn); err != nil || flushed == lsn {
+		return err
+	}
+	_, err = replication.OpenHorizon(ctx, conn)
+	return err
 }
 
 // stoppedAndDelivered reports whether the connector is stopped, and has nothing to deliver between at and lsn. It

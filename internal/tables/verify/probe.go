@@ -92,7 +92,7 @@ func (p *Probe) Await(ctx context.Context) (Backlog, error) {
 func (p *Probe) awaitFlushed(ctx context.Context, lsn checkpoint.LSN) (Backlog, error) {
 	deadline := time.Now().Add(idleFlushTimeout)
 	for {
-		flushed, err := p.flushedBefore(ctx, lsn)
+		flushed, err := flushedBefore(ctx, p.Conn, lsn)
 		if err != nil {
 			return Backlog{}, err
 		}
@@ -108,9 +108,9 @@ func (p *Probe) awaitFlushed(ctx context.Context, lsn checkpoint.LSN) (Backlog, 
 }
 
 // flushedBefore returns how far the WAL is flushed, but at most lsn.
-func (p *Probe) flushedBefore(ctx context.Context, lsn checkpoint.LSN) (checkpoint.LSN, error) {
+func flushedBefore(ctx context.Context, conn *replication.Conn, lsn checkpoint.LSN) (checkpoint.LSN, error) {
 	var flushed string
-	err := p.Conn.QueryRow(ctx, `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery() THEN $1::text::pg_catalog.pg_lsn
+	err := conn.QueryRow(ctx, `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery() THEN $1::text::pg_catalog.pg_lsn
   ELSE least($1::text::pg_catalog.pg_lsn, `+catalogsql.WALFlushed+`) END)::text`, lsn.String()).Scan(&flushed)
 	if err != nil {
 		return 0, fmt.Errorf("read how far the WAL is flushed: %w", err)
