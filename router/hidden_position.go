@@ -18,17 +18,15 @@ import (
 // guardBound registers the tables of Options.Bound, including dropped tables and former partitions. rels are the
 // current definitions of the tables that have an entry.
 func (r *Router) guardBound(rels []*replication.Relation) {
+	byName := make(map[string]*replication.Relation, len(rels))
+	for _, rel := range rels {
+		byName[rel.Schema+"."+rel.Name] = rel
+	}
 	for _, entry := range slices.Sorted(maps.Keys(r.o.Bound)) {
-		var catalog *replication.Relation
-		for _, rel := range rels {
-			if rel.Schema+"."+rel.Name == entry {
-				catalog = rel
-			}
-		}
 		for _, t := range r.o.Bound[entry] {
 			g := r.guards[t.OID]
 			if g == nil {
-				g = newGuard(r.o.Columns[entry], catalog)
+				g = newGuard(r.o.Columns[entry], byName[entry])
 				r.guards[t.OID] = g
 			} else if t.Detached || g.catalog == nil {
 				g.hidden = g.hidden.Merge(r.o.Columns[entry])

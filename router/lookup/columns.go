@@ -30,6 +30,7 @@ type Columns struct {
 
 	names    map[uint32]string               // the parts of Names, by table
 	detached map[uint32]router.ColumnOptions // of former partitions, which Options lacks
+	patterns map[string]router.ColumnOptions // the entries of Options that are patterns
 	// optionKeys holds the keys of Options that apply to a table and its partitions.
 	optionKeys map[uint32][]string
 }
@@ -104,7 +105,7 @@ func (c Columns) Check(
 			}
 		}
 	}
-	now := bindColumns(entriesFor(tables, configured, known), known, tables, above)
+	now := bindColumns(c.entriesFor(tables, configured, known), known, tables, above)
 	if slices.ContainsFunc(oids, func(oid uint32) bool { return now.names[oid] != c.names[oid] }) {
 		return ErrRebind
 	}
@@ -113,26 +114,35 @@ func (c Columns) Check(
 
 // entriesFor leaves out the entries that can bind none of the tables: the names that they do not have, and are not
 // known by.
-func entriesFor(
+func (c Columns) entriesFor(
 	tables []replication.NumberedTable, configured map[string]router.ColumnOptions,
 	known map[string][]checkpoint.HiddenTable,
 ) map[string]router.ColumnOptions {
-	named, entries := map[string]bool{}, map[string]router.ColumnOptions{}
+	wanted := slices.AppendSeq(slices.Collect(maps.Keys(known)), maps.Keys(c.patterns))
 	for _, t := range tables {
-		named[t.String()] = true
+		wanted = append(wanted, t.String())
 	}
-	for entry, o := range configured {
-		if named[entry] || known[entry] != nil || !isName(entry) {
+	entries := map[string]router.ColumnOptions{}
+	for _, entry := range wanted {
+		if o, ok := configured[entry]; ok {
 			entries[entry] = o
 		}
 	}
 	return entries
 }
 
+// covering is glob.All of Options. Its cost does not grow with the entries that are names.
+func (c Columns) covering(table string) (rules []router.ColumnOptions) {
+	if o, ok := c.Options[table]; ok && isName(table) {
+		rules = append(rules, o)
+	}
+	return append(rules, glob.All(c.patterns, table)...)
+}
+
 // Of returns the rules for a table, with its columns by name.
 func (c Columns) Of(oid uint32, table string, columns []string) router.ColumnOptions {
 	o := c.detached[oid]
-	for _, other := range glob.All(c.Options, table) {
+	for _, other := range c.covering(table) {
 		o = o.Merge(other)
 	}
 	return o.Expand(columns)
@@ -206,7 +216,8 @@ func bindColumns(
 		o.Awaited = isEntry && len(c.Bound[entry]) == 0
 		unheld[entry] = o
 	}
-	c.Options = unheld
+	c.Options, c.patterns = unheld, maps.Clone(unheld)
+	maps.DeleteFunc(c.patterns, func(entry string, _ router.ColumnOptions) bool { return isName(entry) })
 	for entry, bound := range c.Bound {
 		for i, t := range bound {
 			if !index.has(t.OID) {

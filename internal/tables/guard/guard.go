@@ -155,6 +155,7 @@ func (g Guard) DropSQL() string {
 // Installed reports whether a trigger exists, and whether all are enabled and as CreateSQL would leave them.
 func (g Guard) Installed(ctx context.Context, conn *replication.Conn) (exists, current bool, err error) {
 	current = true
+	needed := g.triggers()
 	for _, t := range g.allTriggers() {
 		var found, same bool
 		err = conn.QueryRow(ctx, `
@@ -168,7 +169,7 @@ SELECT count(e.oid) > 0,
 			return false, false, fmt.Errorf("look for event trigger %s: %w", t.name, err)
 		}
 		exists = exists || found
-		if slices.Contains(g.triggers(), t) {
+		if slices.Contains(needed, t) {
 			current = current && same
 		} else if found && len(g.Outboxes) == 0 { // it would publish an outbox that has moved to another connector
 			current = false

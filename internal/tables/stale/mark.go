@@ -64,8 +64,8 @@ func (k Kind) Is(stored checkpoint.StaleMark) bool {
 // Pending returns a member's marks of this kind that no repair is about to end, oldest first.
 func (k Kind) Pending(member checkpoint.Member) (marks []Mark) {
 	for _, stored := range member.Marks {
-		if m := Parse(stored); m.Kind == k && !stored.Repairing {
-			marks = append(marks, m)
+		if !stored.Repairing && k.Is(stored) {
+			marks = append(marks, Parse(stored))
 		}
 	}
 	return marks

@@ -3,6 +3,7 @@ package survey
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
@@ -52,7 +53,8 @@ type Preview struct {
 // Matches returns the tables that an entry matches.
 func (p Preview) Matches(e Entry) (names []string) {
 	for _, t := range p.all {
-		if e.Match(t.Schema, t.Name) {
+		mayMatch := e.Exact == "" || strings.HasSuffix(e.Exact, t.Name) // a file can name thousands of tables
+		if mayMatch && e.Match(t.Schema, t.Name) {
 			names = append(names, t.String())
 		}
 	}
