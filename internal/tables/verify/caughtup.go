@@ -27,8 +27,6 @@ const (
 	// peekLimit and peekTimeout bound the peek at a stopped connector's slot.
 	peekLimit   = 10000
 	peekTimeout = "30s"
-	// postgresEpoch is the start of 2000, in Unix microseconds.
-	postgresEpoch = 946_684_800_000_000
 )
 
 // stoppedError is the refusal for a connector that does not hold its slot, and has not delivered everything.
@@ -46,22 +44,16 @@ type slotWatch struct {
 	mu            sync.Mutex
 	inactiveSince time.Time      // when the slot was found inactive, or zero
 	delivered     checkpoint.LSN // the stopped connector has nothing left to deliver up to here
-	// restarts means that a restart may be under way: the slot was active, or its first undelivered commit is recent.
+	// restarts means that a restart may be under way: the slot was active, or it has something to deliver.
 	restarts bool
-	// onlyReports means that the caller does not refuse a backlog, so a recent commit is no reason to wait.
+	// onlyReports means that the caller does not refuse a backlog, so a backlog is no reason to wait.
 	onlyReports bool
 }
 
 // slotReader asks the server about the connector's slot.
 type slotReader interface {
 	running(ctx context.Context) (bool, error)
-	firstPendingCommit(ctx context.Context, at checkpoint.Position, lsn checkpoint.LSN) (pendingCommit, error)
-}
-
-// pendingCommit is an undelivered transaction. The zero value is none.
-type pendingCommit struct {
-	lsn checkpoint.LSN
-	age time.Duration // by the server's clock
+	firstPendingCommit(ctx context.Context, at checkpoint.Position, lsn checkpoint.LSN) (checkpoint.LSN, error)
 }
 
 // waitCaughtUp waits until everything that ends at or before lsn is in the topics.
@@ -120,7 +112,7 @@ func (v *run) causeFlush(ctx context.Context, lsn checkpoint.LSN) error {
 
 // stoppedAndDelivered reports whether the connector is stopped, and has nothing to deliver between at and lsn. It
 // refuses if a stopped connector has. A peek proves the first at once. But it holds the slot, and a refusal would be
-// premature during a restart, so any sign of one is waited out.
+// premature while the connector starts, so that is waited for.
 func (w *slotWatch) stoppedAndDelivered(
 	ctx context.Context, slot slotReader, at checkpoint.Position, lsn checkpoint.LSN,
 ) (bool, error) {
@@ -139,12 +131,12 @@ func (w *slotWatch) stoppedAndDelivered(
 		return false, nil // the connector has just started, or another verify peeks
 	case err != nil:
 		return false, err
-	case pending.lsn != 0 && pending.age < inactiveTimeout && !stopped && !w.onlyReports:
+	case pending != 0 && !stopped && !w.onlyReports:
 		w.restarts = true
 		return false, nil
-	case pending.lsn != 0:
+	case pending != 0:
 		backlog := fmt.Sprintf("the transaction that committed at %s is not in Kafka: its checkpoint is at %s, "+
-			"the database at %s", pending.lsn, at, lsn)
+			"the database at %s", pending, at, lsn)
 		return false, &stoppedError{backlog: backlog, refusal: &checkpoint.Refusal{
 			What:   "the connector is not running, and " + backlog,
 			Risk:   "undelivered changes would be reported as differences",
@@ -201,40 +193,38 @@ func (v *run) running(ctx context.Context) (active bool, err error) {
 	}
 }
 
-// firstPendingCommit returns the first commit in the slot, up to lsn, that the position does not include. It does
-// not advance the slot.
+// firstPendingCommit returns the first commit in the slot, up to lsn, that the position does not include, or 0 if
+// there is none. It does not advance the slot.
 func (v *run) firstPendingCommit(
 	ctx context.Context, at checkpoint.Position, lsn checkpoint.LSN,
-) (first pendingCommit, err error) {
+) (first checkpoint.LSN, err error) {
 	conn, err := v.o.Connect(ctx)
 	if err != nil {
-		return first, err
+		return 0, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // best effort
 	if _, err := conn.Exec(ctx, "SET statement_timeout = '"+peekTimeout+"'"); err != nil {
-		return first, fmt.Errorf("peek at changes after the checkpoint: %w", err)
+		return 0, fmt.Errorf("peek at changes after the checkpoint: %w", err)
 	}
 	var names []string
 	for _, name := range v.names {
 		names = append(names, pgx.Identifier{name}.Sanitize())
 	}
-	rows, _ := conn.Query(ctx, `SELECT data, pg_catalog.now() FROM pg_catalog.pg_logical_slot_peek_binary_changes(
+	rows, _ := conn.Query(ctx, `SELECT data FROM pg_catalog.pg_logical_slot_peek_binary_changes(
 		$1, $2::text::pg_catalog.pg_lsn, $3, 'proto_version', '1', 'publication_names', $4, 'messages', $5)`,
 		v.o.Slot, lsn.String(), peekLimit, strings.Join(names, ","),
 		strconv.FormatBool(len(v.o.Messages) > 0)) // ForEachRow returns the error
 	n := 0
-	var commit pendingCommit
+	var commit checkpoint.LSN
 	var data []byte
-	var now time.Time
-	_, err = pgx.ForEachRow(rows, []any{&data, &now}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&data}, func() error {
 		n++
-		const begin = 'B' // followed by the commit's LSN and time
+		const begin = 'B' // followed by the commit LSN
 		switch {
-		case len(data) >= 17 && data[0] == begin:
-			commit.lsn = checkpoint.LSN(binary.BigEndian.Uint64(data[1:]))
-			commit.age = now.Sub(time.UnixMicro(postgresEpoch + int64(binary.BigEndian.Uint64(data[9:]))))
+		case len(data) >= 9 && data[0] == begin:
+			commit = checkpoint.LSN(binary.BigEndian.Uint64(data[1:]))
 		case v.isChange(data):
-			if first.lsn == 0 && !at.HasTransaction(commit.lsn) {
+			if first == 0 && !at.HasTransaction(commit) {
 				first = commit
 			}
 		}
@@ -242,9 +232,9 @@ func (v *run) firstPendingCommit(
 	})
 	switch {
 	case err != nil:
-		return pendingCommit{}, fmt.Errorf("peek at changes after the checkpoint: %w",
+		return 0, fmt.Errorf("peek at changes after the checkpoint: %w",
 			replication.SlotPrivilegeError(conn.Config().User, err))
-	case first.lsn == 0 && n >= peekLimit:
+	case first == 0 && n >= peekLimit:
 		return commit, nil // there may be more
 	}
 	return first, nil

@@ -18,16 +18,16 @@ import (
 type idleSlot struct {
 	held    atomic.Bool
 	peeks   atomic.Int32
-	pending pendingCommit
+	pending checkpoint.LSN
 }
 
 // running answers as just before somebody takes the slot.
 func (*idleSlot) running(context.Context) (bool, error) { return false, nil }
 
-func (s *idleSlot) firstPendingCommit(context.Context, checkpoint.Position, checkpoint.LSN) (pendingCommit, error) {
+func (s *idleSlot) firstPendingCommit(context.Context, checkpoint.Position, checkpoint.LSN) (checkpoint.LSN, error) {
 	s.peeks.Add(1)
 	if !s.held.CompareAndSwap(false, true) {
-		return pendingCommit{}, &pgconn.PgError{Code: replication.CodeObjectInUse}
+		return 0, &pgconn.PgError{Code: replication.CodeObjectInUse}
 	}
 	runtime.Gosched()
 	s.held.Store(false)
@@ -62,21 +62,18 @@ func TestASlotThatIsTakenBeforeThePeekIsWaitedFor(t *testing.T) {
 	}
 }
 
-func TestOnlyASignOfARestartIsWaitedOut(t *testing.T) {
-	recent, old := pendingCommit{50, time.Second}, pendingCommit{50, time.Hour}
+func TestABacklogIsRefusedOnlyAfterAWaitForTheConnector(t *testing.T) {
 	for name, tt := range map[string]struct {
 		watch   *slotWatch
-		pending pendingCommit
 		refused bool
 		peeks   int32
 	}{
-		"an old backlog":          {&slotWatch{}, old, true, 1},
-		"a recent backlog":        {&slotWatch{}, recent, false, 1},
-		"the same for find":       {&slotWatch{onlyReports: true}, recent, true, 1},
-		"a slot that was active":  {&slotWatch{restarts: true}, old, false, 0},
-		"no restart has followed": {&slotWatch{restarts: true, inactiveSince: time.Now().Add(-inactiveTimeout)}, recent, true, 1},
+		"the connector may start": {&slotWatch{}, false, 1},
+		"find only reports it":    {&slotWatch{onlyReports: true}, true, 1},
+		"a slot that was active":  {&slotWatch{restarts: true}, false, 0},
+		"no start has followed":   {&slotWatch{restarts: true, inactiveSince: time.Now().Add(-inactiveTimeout)}, true, 1},
 	} {
-		slot := idleSlot{pending: tt.pending}
+		slot := idleSlot{pending: 50}
 		done, err := tt.watch.stoppedAndDelivered(t.Context(), &slot, checkpoint.Position{}, 100)
 		if done || checkpoint.IsRefusal(err) != tt.refused || slot.peeks.Load() != tt.peeks {
 			t.Errorf("%s: delivered: %v, error %v, %d peeks", name, done, err, slot.peeks.Load())
