@@ -307,7 +307,7 @@ SELECT (SELECT ARRAY(`+keyColumnsSQL+`)
 // Describe returns the current definition of tables, by OID, in the form of a RELATION message. It is for checking
 // a configuration before anything is created. The stream's RELATION messages take precedence later.
 func Describe(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]*Relation, error) {
-	defer postgres.ReadTogether(conn, oids)()
+	defer postgres.ReadTogether(conn, oids).End()
 	tables := make(map[uint32]*Relation, len(oids))
 	for _, oid := range oids {
 		var (

@@ -86,14 +86,14 @@ func (c Catalog) Target(ctx context.Context, oid uint32, entry string) (*Target,
 func (c Catalog) targets(
 	ctx context.Context, rels []*replication.Relation, entryOf func(*replication.Relation) string,
 ) (targets []*Target, err error) {
-	defer postgres.ReadTogether(c.Conn, oidsOf(rels))()
+	defer postgres.ReadTogether(c.Conn, oidsOf(rels)).End()
 	primary := c.Conn
 	if c.Primary != nil && len(rels) > 0 {
 		if primary, err = c.Primary(ctx); err != nil {
 			return nil, err
 		}
 		defer closeQuietly(ctx, primary)
-		defer postgres.ReadTogether(primary, oidsOf(rels))()
+		defer postgres.ReadTogether(primary, oidsOf(rels)).End()
 	}
 	var problems []error
 	for _, rel := range rels {
@@ -159,7 +159,7 @@ func readTables(
 	if err != nil {
 		return nil, nil, err
 	}
-	defer postgres.ReadTogether(conn, oidsOf(rels))()
+	defer postgres.ReadTogether(conn, oidsOf(rels)).End()
 	// It routes nothing, so it needs no topics.
 	in := connector.RouterInput{Options: c.Router, Lookup: lookup.New(context.WithoutCancel(ctx), conn)}
 	if c.Mappings != nil {

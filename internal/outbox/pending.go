@@ -213,7 +213,7 @@ func (p *Pending) countAll(ctx context.Context, conn *pgx.Conn) error {
 		p.forget(tables)
 	}
 	p.offsets = nil
-	defer postgres.ReadTogether(conn, nil)() // for the next transaction id
+	defer postgres.ReadTogether(conn, nil).End() // for the next transaction id
 	var counts []Count
 	problems := []error{listErr}
 	for i := range tables {

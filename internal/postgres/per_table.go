@@ -37,27 +37,35 @@ SET LOCAL jit = off; SET LOCAL lock_timeout = '200ms'`
 
 var firstParameter = regexp.MustCompile(`\$1\b`)
 
-// scope is one call of ReadTogether.
-type scope struct {
-	outer  *scope
+// Scope is one call of ReadTogether.
+type Scope struct {
+	conn   *pgx.Conn
+	outer  *Scope
 	tables []uint32
 	shared map[any]any // the same map in all nested scopes
 }
 
-func scopeOf(conn *pgx.Conn) *scope {
-	s, _ := conn.PgConn().CustomData()[perTableKey].(*scope)
+func scopeOf(conn *pgx.Conn) *Scope {
+	s, _ := conn.PgConn().CustomData()[perTableKey].(*Scope)
 	return s
 }
 
-// ReadTogether makes each QueryTable on conn read the rows of these tables too, and keeps them until end is called. A
+// ReadTogether makes each QueryTable on conn read the rows of these tables too, and keeps them until End is called. A
 // nested call adds its tables, and the outermost one decides how long rows are kept.
-func ReadTogether(conn *pgx.Conn, tables []uint32) (end func()) {
-	s := &scope{outer: scopeOf(conn), tables: tables, shared: map[any]any{}}
+func ReadTogether(conn *pgx.Conn, tables []uint32) *Scope {
+	s := &Scope{conn: conn, outer: scopeOf(conn), tables: tables, shared: map[any]any{}}
 	if s.outer != nil {
 		s.shared = s.outer.shared
 	}
 	conn.PgConn().CustomData()[perTableKey] = s
-	return func() { conn.PgConn().CustomData()[perTableKey] = s.outer }
+	return s
+}
+
+// End returns to the scope around s. It does nothing if s is nil.
+func (s *Scope) End() {
+	if s != nil {
+		s.conn.PgConn().CustomData()[perTableKey] = s.outer
+	}
 }
 
 // TablesReadTogether returns the sorted OIDs that are being read together on conn.

@@ -37,7 +37,7 @@ func TestRowsAreKeptOnlyUntilTheEnd(t *testing.T) {
 			t.Errorf("table %d plus %d: got %d, %v; want %d", table, plus, got, err, want)
 		}
 	}
-	end := postgres.ReadTogether(conn, []uint32{1, 2})
+	scope := postgres.ReadTogether(conn, []uint32{1, 2})
 	expect(1, 0, 10)
 	if _, err := conn.Exec(t.Context(), "UPDATE facts SET v = -v"); err != nil {
 		t.Fatal(err)
@@ -45,14 +45,14 @@ func TestRowsAreKeptOnlyUntilTheEnd(t *testing.T) {
 	expect(2, 0, 20)  // read with the first
 	expect(2, 1, -19) // another argument
 	expect(3, 0, -30) // not among them
-	end()
+	scope.End()
 	expect(2, 0, -20)
 }
 
 func TestAnErrorConcernsOnlyItsTable(t *testing.T) {
 	for _, setup := range []string{"SELECT", "BEGIN"} {
 		conn := connect(t, setup)
-		defer postgres.ReadTogether(conn, []uint32{1, 2, 3, 4})()
+		t.Cleanup(postgres.ReadTogether(conn, []uint32{1, 2, 3, 4}).End)
 		var got int
 		ask := func(table uint32) error {
 			return postgres.QueryTable(t.Context(), conn, "SELECT 6 / (3 - $1::int8) WHERE $1 <> 4", table).Scan(&got)

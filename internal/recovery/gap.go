@@ -166,7 +166,7 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 		return err
 	}
 	if noFinder == nil {
-		defer postgres.ReadTogether(o.Finder.Conn, g.searches.OIDs())()
+		defer postgres.ReadTogether(o.Finder.Conn, g.searches.OIDs()).End()
 	}
 	for _, found := range g.outboxes {
 		if err := s.inspectOutbox(ctx, found); err != nil {

@@ -42,7 +42,7 @@ func (s *session) mapOutboxes(ctx context.Context) error {
 		return nil
 	}
 	oids := slices.Collect(maps.Keys(s.outboxes))
-	defer postgres.ReadTogether(s.conn, oids)()
+	defer postgres.ReadTogether(s.conn, oids).End()
 	described, err := replication.Describe(ctx, s.conn, oids)
 	if err != nil {
 		return err

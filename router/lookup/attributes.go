@@ -97,7 +97,7 @@ SELECT greatest(min(next.xid - ((next.xid - s.catalog_xmin::text::int8) & 429496
 func (l *Lookup) Layouts(oids []uint32) (map[uint32][]string, error) {
 	ctx, cancel := context.WithTimeout(l.base, Timeout)
 	defer cancel()
-	defer postgres.ReadTogether(l.conn, oids)()
+	defer postgres.ReadTogether(l.conn, oids).End()
 	layouts := map[uint32][]string{}
 	for _, oid := range oids {
 		var names []string

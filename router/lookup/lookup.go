@@ -117,7 +117,7 @@ func (l *Lookup) Outboxes(
 		}
 	}
 	r.Outboxes(outboxes)
-	defer postgres.ReadTogether(l.conn, slices.Collect(maps.Keys(outboxes)))()
+	defer postgres.ReadTogether(l.conn, slices.Collect(maps.Keys(outboxes))).End()
 	for oid := range outboxes {
 		columns, err := replication.GeneratedColumns(ctx, l.conn, oid)
 		if err != nil {

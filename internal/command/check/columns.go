@@ -45,7 +45,7 @@ func (d *database) listColumns(ctx context.Context) (list []TableColumns, err er
 		return nil, nil
 	}
 	oids := replication.OIDs(d.preview.Tables)
-	defer postgres.ReadTogether(d.conn, oids)()
+	defer postgres.ReadTogether(d.conn, oids).End()
 	all, err := survey.ReadSecrets(ctx, d.conn, oids)
 	if err != nil {
 		return nil, err

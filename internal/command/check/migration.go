@@ -312,7 +312,7 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	if _, err := t.conn.Exec(ctx, t.asConnector); err != nil {
 		return s, err
 	}
-	defer postgres.ReadTogether(t.conn, nil)() // the surveys share what they read
+	defer postgres.ReadTogether(t.conn, nil).End() // the surveys share what they read
 	s.area = areaMigration
 	spared, err := outbox.FindSpared(ctx, t.conn)
 	if err != nil {

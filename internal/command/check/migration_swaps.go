@@ -28,7 +28,7 @@ SELECT CASE WHEN used.atthasdef OR used.attidentity <> '' THEN $4 ELSE NOT ` + c
 // checkSwaps finds the outboxes whose events use a renamed column, while new rows fill the column with its former name.
 // No such row can be delivered.
 func (t *trial) checkSwaps(ctx context.Context, s *schema, tables []replication.Table) error {
-	defer postgres.ReadTogether(t.conn, replication.OIDs(tables))()
+	defer postgres.ReadTogether(t.conn, replication.OIDs(tables)).End()
 	r, err := connector.NewStaticRouter(connector.RouterInput{Options: t.o.Router, Lookup: lookup.New(ctx, t.conn), Mappings: t.mappings})
 	if err != nil {
 		return err

@@ -73,7 +73,7 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 	if err := postgres.Set(ctx, c.conn, limits); err != nil {
 		return err
 	}
-	defer postgres.ReadTogether(c.conn, oids)()
+	defer postgres.ReadTogether(c.conn, oids).End()
 	if !c.onlyLostSlot {
 		if err := c.checkBacklogs(ctx); err != nil {
 			return err

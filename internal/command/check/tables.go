@@ -156,7 +156,7 @@ func (d *database) sampleRows(ctx context.Context) error {
 	if err := postgres.Set(ctx, d.conn, postgres.Settings{"statement_timeout": "3s"}); err != nil {
 		return fmt.Errorf("sample row sizes: %w", err)
 	}
-	defer postgres.ReadTogether(d.conn, replication.OIDs(d.preview.Tables))()
+	defer postgres.ReadTogether(d.conn, replication.OIDs(d.preview.Tables)).End()
 	d.rowSizes = map[uint32]int{}
 	var skipped []string
 	deadline := time.Now().Add(sampleTime)

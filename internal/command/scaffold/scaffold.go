@@ -122,7 +122,7 @@ func (d *Draft) read(ctx context.Context, conn *replication.Conn, tables []*Tabl
 	for _, t := range tables {
 		oids = append(oids, t.oid)
 	}
-	defer postgres.ReadTogether(conn, oids)()
+	defer postgres.ReadTogether(conn, oids).End()
 	for _, t := range tables {
 		if err := t.readConstraints(ctx, conn); err != nil {
 			return err

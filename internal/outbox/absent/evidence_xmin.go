@@ -69,7 +69,7 @@ SELECT pg_catalog.current_setting('track_counts')::bool AND pg_catalog.bool_and(
 
 // UpdatedTables returns those of some tables for which the statistics count an update.
 func UpdatedTables(ctx context.Context, conn *replication.Conn, tables []uint32) (updated []uint32, _ error) {
-	defer postgres.ReadTogether(conn, tables)()
+	defer postgres.ReadTogether(conn, tables).End()
 	query := `SELECT EXISTS (SELECT FROM ` + treeSQL("$1::oid") + ` AND pg_catalog.pg_stat_get_tuples_updated(c.oid) > 0)`
 	for _, table := range tables {
 		var isUpdated bool

@@ -150,7 +150,7 @@ func (l *Letters) ByID(ctx context.Context, outboxTable, idColumn string) (unsen
 // Read the letters before the topics of the events. Otherwise an event that the connector sends in between looks absent,
 // although its letter is closed.
 func (l Letters) index(
-	ctx context.Context, name func(outboxTable string, letter *kgo.Record) (outbox, event string),
+	ctx context.Context, name func(outboxTable string, letter *kgo.Record) (table, event string),
 ) (letterIndex, error) {
 	start, end, err := l.offsets(ctx)
 	if err != nil {

@@ -99,10 +99,10 @@ func (f *Finder) Together(ctx context.Context, outboxes []string) (end func(), _
 	for _, outbox := range outboxes {
 		named[outbox] = cmp.Or(named[outbox], f.Checkpoint.Members[outbox].OID)
 	}
-	outer, endReads := f.oids, postgres.ReadTogether(f.Conn, slices.Collect(maps.Values(named)))
+	outer, scope := f.oids, postgres.ReadTogether(f.Conn, slices.Collect(maps.Values(named)))
 	f.oids = named
 	return func() {
-		endReads()
+		scope.End()
 		f.oids = outer
 	}, nil
 }

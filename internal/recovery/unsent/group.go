@@ -146,9 +146,9 @@ func (g *Group) judgeScans(ctx context.Context) error {
 			alone = append(alone, s)
 		}
 	}
-	end := postgres.ReadTogether(g.o.Finder.Conn, g.OIDs())
+	scope := postgres.ReadTogether(g.o.Finder.Conn, g.OIDs())
 	err := judgeEach(ctx, together)
-	end()
+	scope.End()
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,7 @@ func (p *Poller) pendingTables(ctx context.Context, conn *replication.Conn) ([]o
 	if err != nil {
 		return nil, err
 	}
-	defer postgres.ReadTogether(conn, f.oids)()
+	defer postgres.ReadTogether(conn, f.oids).End()
 	var out []outbox.Table
 	var problems []error
 	for i, rel := range f.relations {
@@ -119,7 +119,7 @@ func (s *session) inspect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer postgres.ReadTogether(s.conn, slices.DeleteFunc(slices.Clone(f.oids), s.spared.Has))()
+	defer postgres.ReadTogether(s.conn, slices.DeleteFunc(slices.Clone(f.oids), s.spared.Has)).End()
 	s.router = f.router
 	s.warnUnmatched(f.outboxes)
 	var problems []error

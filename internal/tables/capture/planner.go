@@ -137,7 +137,7 @@ func (p *Planner) VerifyReadable(ctx context.Context, managed replication.Plan, 
 	if err != nil {
 		return err
 	}
-	defer p.outboxesTogether(tables)()
+	defer p.outboxesTogether(tables).End()
 	var problems []error
 	for _, t := range tables {
 		switch {
@@ -152,9 +152,9 @@ func (p *Planner) VerifyReadable(ctx context.Context, managed replication.Plan, 
 }
 
 // outboxesTogether is postgres.ReadTogether for the outboxes among tables.
-func (p *Planner) outboxesTogether(tables []snapshot.Table) (end func()) {
+func (p *Planner) outboxesTogether(tables []snapshot.Table) *postgres.Scope {
 	if p.Conn == nil { // a script replaces the database
-		return func() {}
+		return nil
 	}
 	outboxes := slices.DeleteFunc(slices.Clone(tables), func(t snapshot.Table) bool { return !t.Outbox })
 	return postgres.ReadTogether(p.Conn, snapshot.OIDs(outboxes))

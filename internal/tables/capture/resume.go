@@ -139,7 +139,7 @@ func (g *Coordinator) NextRequest() int64 { return g.requests.Next() }
 func (r *roster) resumeTables(
 	ctx context.Context, tables []snapshot.Table, progress map[uint32]checkpoint.TableProgress,
 ) error {
-	defer r.o.Planner.outboxesTogether(tables)()
+	defer r.o.Planner.outboxesTogether(tables).End()
 	for _, t := range tables {
 		if err := r.resumeTable(ctx, t, progress); err != nil {
 			return err

@@ -105,7 +105,7 @@ SELECT i.indisprimary, k.columns,
  WHERE i.indrelid = $1 AND ` + catalogsql.UniqueIndex + ` AND NOT i.indisexclusion AND i.indexprs IS NULL
    AND cardinality(k.columns) = i.indnkeyatts
  ORDER BY i.indisreplident DESC, i.indisprimary DESC, i.indnkeyatts, i.indexrelid`
-	defer postgres.ReadTogether(conn, tables)()
+	defer postgres.ReadTogether(conn, tables).End()
 	byTable := map[uint32][]uniqueIndex{}
 	for _, oid := range tables {
 		var i uniqueIndex

@@ -35,7 +35,7 @@ func (s *Surveyor) checkKeySent(ctx context.Context, v *Result) (found []SetAsid
 	if s.o.Existing && exists {
 		publication = s.o.Publications.Publication
 	}
-	defer postgres.ReadTogether(v.in.Conn, oidsOf(tables))()
+	defer postgres.ReadTogether(v.in.Conn, oidsOf(tables)).End()
 	for oid, key := range keys {
 		unsent, err := replication.UnsentColumns(ctx, v.in.Conn, oid, publication)
 		if err != nil {

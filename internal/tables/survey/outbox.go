@@ -35,7 +35,7 @@ func (s *Surveyor) verifyOutboxes(
 	if len(oids) == 0 {
 		return nil, nil
 	}
-	defer postgres.ReadTogether(v.in.Conn, oids)()
+	defer postgres.ReadTogether(v.in.Conn, oids).End()
 	described, err := replication.Describe(ctx, v.in.Conn, oids)
 	if err != nil {
 		return nil, err

@@ -44,7 +44,7 @@ func withSpared(
 	if len(list) == 0 || len(spared) == 0 {
 		return list, nil
 	}
-	defer postgres.ReadTogether(v.in.Conn, spared)()
+	defer postgres.ReadTogether(v.in.Conn, spared).End()
 	described, err := replication.Describe(ctx, v.in.Conn, spared)
 	if err != nil {
 		return nil, err

@@ -141,7 +141,7 @@ func (s *Surveyor) unfinishedReasons(
 	if err != nil {
 		return nil, err
 	}
-	defer postgres.ReadTogether(v.in.Conn, oidsOf(tables))()
+	defer postgres.ReadTogether(v.in.Conn, oidsOf(tables)).End()
 	reasons := map[uint32]string{}
 	for _, u := range unused {
 		t := tables[u.OID]

@@ -55,7 +55,7 @@ func (s *Surveyor) textKeys(ctx context.Context, v *Result) (found []decision, e
 	if len(tables) == 0 {
 		return nil, nil
 	}
-	defer postgres.ReadTogether(v.in.Conn, oidsOf(tables))()
+	defer postgres.ReadTogether(v.in.Conn, oidsOf(tables)).End()
 	described, err := replication.Describe(ctx, v.in.Conn, oidsOf(tables))
 	if err != nil {
 		return nil, err

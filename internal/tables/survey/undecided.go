@@ -53,7 +53,7 @@ func (s *Surveyor) checkSecrets(ctx context.Context, v *Result) (found []SetAsid
 	if err != nil {
 		return nil, err
 	}
-	defer postgres.ReadTogether(v.in.Conn, replication.OIDs(tables))()
+	defer postgres.ReadTogether(v.in.Conn, replication.OIDs(tables)).End()
 	fates := map[uint32]map[fate][]Column{}
 	byAge := func(a, b columnReview) int { return cmp.Compare(a.table.OID, b.table.OID) }
 	for _, r := range slices.SortedFunc(slices.Values(reviews), byAge) { // a new tenant follows the older ones
