@@ -66,7 +66,9 @@ CREATE TABLE @.outbox (id serial PRIMARY KEY, aggregate_type @.label, payload te
 				t.Fatal("the server has logged no statement")
 			}
 			for statement, n := range largeCheck {
-				if n != smallCheck[statement] {
+				// It asks for the server's rate of WAL once more until the anchor slot is old enough to show one.
+				knowsRate := strings.Contains(statement, "pg_stat_wal") && n == smallCheck[statement]-1
+				if n != smallCheck[statement] && !knowsRate {
 					t.Errorf("check runs this %d times, and then %d times: %s", smallCheck[statement], n, statement)
 				}
 			}
