@@ -131,7 +131,8 @@ func (l *loop) due(drained bool) bool {
 	}
 	now := time.Now()
 	if !l.current.Ready() { // only a position
-		return drained && l.awaited() || !now.Before(l.idleDue())
+		isAwaited := drained && l.awaited()
+		return isAwaited || !now.Before(l.idleDue())
 	}
 	if drained {
 		return l.fillTime(now) <= 0

@@ -11,7 +11,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// IdentityTrial tells whether UPDATE and DELETE work on a published table under a replica identity. PostgreSQL accepts
+// IdentityTrial tests whether UPDATE and DELETE work on a published table under a replica identity. PostgreSQL accepts
 // any identity, and applies its rules only to the next write (CheckCmdReplicaIdentity). IdentityTrial applies them to
 // the catalog, so it needs neither a lock nor a right. What holds for one partition counts for its whole table.
 type IdentityTrial map[uint32][]demand
