@@ -27,6 +27,7 @@ type avroColumn struct {
 	index         int // in the row
 	field         *schema.Type
 	kind          avroKind
+	optional      bool          // as in field, which is seldom in the CPU's cache when there are many tables
 	null, present byte          // the branches, if the field is optional
 	general       *schema.Codec // nil until a value needs it
 	filler        []byte        // the field's Filler as Avro; nil until a row needs it
@@ -43,7 +44,7 @@ const (
 )
 
 func newAvroColumn(index int, field *schema.Type) avroColumn {
-	c := avroColumn{index: index, field: field, null: firstBranch, present: secondBranch}
+	c := avroColumn{index: index, field: field, optional: field.Optional, null: firstBranch, present: secondBranch}
 	if field.Default != nil { // a default must be of the first branch
 		c.null, c.present = secondBranch, firstBranch
 	}
@@ -93,10 +94,10 @@ func (w *avroWriter) appendRow(
 		switch {
 		case v == nil:
 			return dst, false
-		case v.Kind == replication.ValueNull && onlyKey && !c.field.Optional:
+		case v.Kind == replication.ValueNull && onlyKey && !c.optional:
 			dst, ok = w.appendFiller(dst, c)
 		case v.Kind == replication.ValueNull:
-			dst, ok = append(dst, c.null), c.field.Optional
+			dst, ok = append(dst, c.null), c.optional
 		case v.Kind == replication.ValueText && p.columns[c.index].isText:
 			dst, ok = appendAvroBytes(c.begin(dst), v.Text), isOrdinaryText(v.Text)
 		default:
@@ -111,7 +112,7 @@ func (w *avroWriter) appendRow(
 
 // begin appends what precedes a value that is not null.
 func (c *avroColumn) begin(dst []byte) []byte {
-	if c.field.Optional {
+	if c.optional {
 		return append(dst, c.present)
 	}
 	return dst

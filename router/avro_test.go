@@ -252,7 +252,7 @@ func TestRowFormOfAvroIsWhatItsRecordsDecodeTo(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		checkKey, checkRow := roundTripCheck(t, seed, f.p.keySubject.codec), roundTripCheck(t, seed, f.row.codec)
+		checkKey, checkRow := roundTripCheck(t, seed, f.p.keySubject.codec()), roundTripCheck(t, seed, f.row.codec())
 		for range 20 {
 			row := a.row(true)
 			if key, err := f.p.appendKey(nil, row, nil); err == nil {

@@ -60,7 +60,7 @@ func (r *Router) ConnectObstacles(rel *replication.Relation) (obstacles []string
 		(r.truncateNeedsSubject(p, t) || t != nil && t.Compacted && len(p.keyHead) > 0) {
 		obstacles = append(obstacles, "truncates")
 	}
-	if slices.ContainsFunc(subjects, func(s *subject) bool { return s != nil && s.codec.EmbedsJSON() }) {
+	if slices.ContainsFunc(subjects, func(s *subject) bool { return s != nil && s.codec().EmbedsJSON() }) {
 		obstacles = append(obstacles, "json columns")
 	}
 	return obstacles, nil

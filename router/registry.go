@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
@@ -53,25 +54,29 @@ func (e Encoding) format(s side) schema.Format {
 // subject is the schema of one side of a topic's records. A nil subject leaves them as they are.
 type subject struct {
 	name       string
-	codec      *schema.Codec
+	codec      func() *schema.Codec // builds it once; many subjects never get a record
 	registered bool
 	direct     *avroPlan // nil if every value is converted from JSON
 	wider      *subject  // for the keys that codec rejects; nil until needed
 }
 
 // newSubject returns nil if the side does not use the registry. Without a topic, the record's name is the subject.
+// t must not be modified afterwards.
 func (e Encoding) newSubject(topic string, s side, t *schema.Type) *subject {
 	if !e.format(s).Registered() || t == nil {
 		return nil
 	}
-	codec := schema.NewCodec(e.format(s), t, s == keySide)
-	codec.SetJSONForm(e.Connect, e.ConnectAuto)
+	codec := sync.OnceValue(func() *schema.Codec {
+		c := schema.NewCodec(e.format(s), t, s == keySide)
+		c.SetJSONForm(e.Connect, e.ConnectAuto)
+		return c
+	})
 	switch {
 	case t.Kind != "struct": // it has no name
 	case e.Subject == "record" || topic == "":
-		return &subject{name: codec.Name(), codec: codec}
+		return &subject{name: codec().Name(), codec: codec}
 	case e.Subject == "topic-record":
-		return &subject{name: topic + "-" + codec.Name(), codec: codec}
+		return &subject{name: topic + "-" + codec().Name(), codec: codec}
 	}
 	return &subject{name: topic + "-" + string(s), codec: codec}
 }
@@ -122,11 +127,11 @@ func (v *converter) put(b *Batch, s *subject, value []byte) (span, error) {
 			return nullSpan, err
 		}
 	}
-	data, overflow, err := v.encoder.Encode(s.codec, value)
+	data, overflow, err := v.encoder.Encode(s.codec(), value)
 	if err != nil && s.wider == nil {
-		s.wider = &subject{name: s.name, codec: s.codec.Wider()}
+		s.wider = &subject{name: s.name, codec: sync.OnceValue(s.codec().Wider)}
 	}
-	if err != nil && s.wider.codec != nil {
+	if err != nil && s.wider.codec() != nil {
 		return v.put(b, s.wider, value)
 	}
 	if err != nil {
@@ -144,12 +149,12 @@ func encodeError(err error) error {
 }
 
 func (v *converter) register(s *subject) error {
-	version, err := v.Registry.Register(s.name, s.codec)
+	version, err := v.Registry.Register(s.name, s.codec())
 	if errors.Is(err, schema.ErrIncompatible) {
 		return &RouteError{Reason: ReasonIncompatible, Detail: err.Error()}
 	}
 	if err == nil { // an outage is no RouteError, so it never makes a dead letter
-		err = s.codec.Use(version)
+		err = s.codec().Use(version)
 	}
 	s.registered = err == nil
 	return err
@@ -183,7 +188,7 @@ func (v *converter) convertFixed(b *Batch, at int, topic string, s side, t *sche
 	b.arena = append(b.arena[:at], value...)
 	converted, err := v.convert(b, at, sub)
 	if err == nil && sub != nil && len(v.overflow) > 0 {
-		err = encodeError(fmt.Errorf("a member does not fit the schema %s; report this as a bug", sub.codec.Name()))
+		err = encodeError(fmt.Errorf("a member does not fit the schema %s; report this as a bug", sub.codec().Name()))
 	}
 	return converted, err
 }
@@ -211,7 +216,7 @@ func (r *Router) CheckSchemas(rel *replication.Relation) error {
 		return err
 	}
 	if s := p.exactSubject; s != nil {
-		if err = r.wire.Registry.Check(s.name, s.codec); errors.Is(err, schema.ErrIncompatible) {
+		if err = r.wire.Registry.Check(s.name, s.codec()); errors.Is(err, schema.ErrIncompatible) {
 			err = nil
 		} else { // only a rejection leads to the other schema
 			p.valueSubject = nil
@@ -223,7 +228,7 @@ func (r *Router) CheckSchemas(rel *replication.Relation) error {
 	}
 	for _, s := range subjects {
 		if s != nil {
-			err = cmp.Or(err, r.wire.Registry.Check(s.name, s.codec))
+			err = cmp.Or(err, r.wire.Registry.Check(s.name, s.codec()))
 		}
 	}
 	return err

@@ -90,7 +90,7 @@ func (p *tablePlan) keyMembers(key []byte) (members map[string]json.RawMessage, 
 		delete(members, p.sharing.Field) // a column may have that name
 	}
 	if p.keySubject != nil { // its schema may have other names than the columns
-		for n, name := range p.keySubject.codec.FieldNames() {
+		for n, name := range p.keySubject.codec().FieldNames() {
 			if value, found := members[name]; found && n < len(p.key) {
 				delete(members, name)
 				members[p.rel.Columns[p.key[n]].Name] = value

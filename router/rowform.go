@@ -94,7 +94,7 @@ func (f *RowForm) AppendRow(dst []byte, row replication.Tuple) ([]byte, error) {
 func (f *RowForm) Trimmed() []string { return f.trimmed }
 
 func (f *RowForm) appendDecoded(dst []byte, s *subject, value []byte) ([]byte, error) {
-	dst, err := s.codec.AppendRoundTrip(dst, &f.encoder, value)
+	dst, err := s.codec().AppendRoundTrip(dst, &f.encoder, value)
 	return dst, encodeError(err)
 }
 
@@ -114,7 +114,7 @@ func (f *RowForm) KeyConverter() func(key []byte) []byte {
 	s, encoder := f.r.wire.newSubject("", keySide, f.p.keyType), new(schema.Encoder)
 	return func(key []byte) []byte {
 		if s != nil {
-			if decoded, err := s.codec.AppendRoundTrip(nil, encoder, key); err == nil {
+			if decoded, err := s.codec().AppendRoundTrip(nil, encoder, key); err == nil {
 				return decoded
 			}
 		}

@@ -99,7 +99,7 @@ func TestSourceInKeyInRegistryFormats(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if key, value := p.keySubject.codec.Name(), p.valueSubject.codec.Name(); key != "all.Key" || value != "all.Envelope" {
+		if key, value := p.keySubject.codec().Name(), p.valueSubject.codec().Name(); key != "all.Key" || value != "all.Envelope" {
 			t.Errorf("the schemas are named %s and %s", key, value)
 		}
 	})
