@@ -27,7 +27,7 @@ func TestSpillsShareTheLimitOfTheirDirectory(t *testing.T) {
 			t.Errorf("files beyond the limit give %v", err)
 		}
 	}
-	if n := first.Parts[0].size + second.Parts[0].size; n > limit*3/4 {
+	if n := first.Parts[0].disk.size + second.Parts[0].disk.size; n > limit*3/4 {
 		t.Errorf("the files have %d bytes", n)
 	}
 	if err := fill(elsewhere, limit); err != nil {

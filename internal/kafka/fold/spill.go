@@ -41,20 +41,15 @@ type spillFile struct {
 	users    int
 }
 
-// extent is a range of a spillFile.
-type extent struct{ offset, size int64 }
-
 // Part holds the entries of one hash range.
 type Part struct {
 	mem     []byte
-	file    *os.File
-	extents []extent
-	size    int64 // of the extents
+	disk    chain
 	Entries int
 }
 
 // Bytes returns the size of the entries.
-func (p *Part) Bytes() int64 { return p.size + int64(len(p.mem)) }
+func (p *Part) Bytes() int64 { return p.disk.size + int64(len(p.mem)) }
 
 // NewSpill returns a Spill that keeps limit bytes in memory. level is 0, or one more than that of the part that it splits.
 func NewSpill(dir string, limit int64, level int) *Spill {
@@ -76,7 +71,7 @@ func (s *Spill) PartOf(hash uint64) int { return int(hash >> (64 - fanBits*(s.le
 // Add appends an entry, which begins with its key; see AppendBytes. Its bytes are copied.
 func (s *Spill) Add(hash uint64, entry []byte) error {
 	p := &s.Parts[s.PartOf(hash)]
-	need := len(entry) + binary.MaxVarintLen32
+	need := len(entry) + binary.MaxVarintLen32 + linkSize
 	if len(p.mem) > 0 && int64(len(p.mem)+need) > s.share {
 		if err := s.write(p); err != nil {
 			return err
@@ -99,11 +94,9 @@ func (s *Spill) write(p *Part) error {
 		s.hasUsed = true
 		f.users++
 	}
-	written := extent{f.size, int64(len(p.mem))}
-	if err := f.append(p.mem); err != nil {
+	if err := p.disk.add(f, p.mem); err != nil {
 		return err
 	}
-	p.file, p.extents, p.size = f.File, append(p.extents, written), p.size+written.size
 	p.mem = p.mem[:0]
 	if int64(cap(p.mem)) > s.share {
 		p.mem = nil // was grown for one oversized entry
@@ -144,7 +137,7 @@ func (s *Spill) Empty() bool {
 
 // Load returns all entries of a part without removing them. If some are on disk, it reuses buf if possible.
 func (p *Part) Load(buf []byte) ([]byte, error) {
-	if p.size == 0 {
+	if !p.OnDisk() {
 		return p.mem, nil
 	}
 	n := int(p.Bytes())
@@ -158,16 +151,10 @@ func (p *Part) Load(buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-func (p *Part) reader() io.Reader {
-	readers := make([]io.Reader, 0, len(p.extents)+1)
-	for _, e := range p.extents {
-		readers = append(readers, io.NewSectionReader(p.file, e.offset, e.size))
-	}
-	return io.MultiReader(append(readers, bytes.NewReader(p.mem))...)
-}
+func (p *Part) reader() io.Reader { return io.MultiReader(p.disk.reader(), bytes.NewReader(p.mem)) }
 
 // OnDisk reports whether some entries are in a file.
-func (p *Part) OnDisk() bool { return p.size > 0 }
+func (p *Part) OnDisk() bool { return p.disk.size > 0 }
 
 // readBuffer is the size of the buffer for reading a part's file.
 const readBuffer = 64 << 10

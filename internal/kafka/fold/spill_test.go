@@ -1,0 +1,62 @@
+package fold
+
+import (
+	"bytes"
+	"testing"
+)
+
+func TestTheMemoryOfASpillDoesNotGrowWithItsEntries(t *testing.T) {
+	dir, entry := t.TempDir(), make([]byte, 100)
+	allocations := func(entries int) float64 {
+		return testing.AllocsPerRun(5, func() {
+			s := NewSpill(dir, Fan*256, 0)
+			for range entries {
+				if err := s.Add(0, entry); err != nil {
+					t.Fatal(err)
+				}
+			}
+			read := 0
+			if err := s.Parts[0].Each(func([]byte) error { read++; return nil }); err != nil || read != entries {
+				t.Fatalf("read %d of %d entries: %v", read, entries, err)
+			}
+			if err := s.Close(); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	if few, many := allocations(20), allocations(2000); many > few+1 {
+		t.Errorf("20 entries take %v allocations, and 2,000 take %v", few, many)
+	}
+}
+
+func TestPartsThatShareAFileKeepTheirEntriesInOrder(t *testing.T) {
+	spills := NewSpills(t.TempDir(), 3*Fan*200, 3)
+	want := map[*Part][]byte{}
+	for i := range 600 {
+		s, hash := spills[i%3], uint64(i%2)<<63
+		entry := bytes.Repeat([]byte{byte(i)}, i%70)
+		if i%101 == 0 {
+			entry = bytes.Repeat([]byte{byte(i), 1, 2}, readBuffer)
+		}
+		if err := s.Add(hash, entry); err != nil {
+			t.Fatal(err)
+		}
+		p := &s.Parts[s.PartOf(hash)]
+		want[p] = AppendBytes(want[p], entry)
+	}
+	for p, entries := range want {
+		if got, err := p.Load(nil); err != nil || !p.OnDisk() || !bytes.Equal(got, entries) {
+			t.Errorf("Load returns %d other bytes than the %d that were added: %v", len(got), len(entries), err)
+		}
+		var got []byte
+		err := p.Each(func(entry []byte) error { got = AppendBytes(got, entry); return nil })
+		if err != nil || !bytes.Equal(got, entries) {
+			t.Errorf("Each passes %d other bytes than the %d that were added: %v", len(got), len(entries), err)
+		}
+	}
+	for _, s := range spills {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	}
+}
