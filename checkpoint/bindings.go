@@ -201,6 +201,8 @@ type OutboxMapping struct {
 	// Tables has the names under which the tables are outboxes, by OID. The tables of tenants share one mapping.
 	Tables  map[uint32]string `json:"tables"`
 	Columns []OutboxColumn    `json:"columns"`
+	// BinaryKeys means that a connector has polled by it, in a release in which binary-key is true by default.
+	BinaryKeys bool `json:"binary_keys,omitempty"`
 }
 
 // OutboxColumn is a current or former column of an outbox table.

@@ -47,14 +47,22 @@ func TestACommandKeepsTheKeysThatAReleaseHasSent(t *testing.T) {
 
 func TestPollingRefusesToChangeTheKeysThatAReleaseHasSent(t *testing.T) {
 	t.Parallel()
-	c := newByteaKeyScenario(t, "polling")
-	c.release = release0110
-	c.sendByteaKey()
-	c.upgrade()
-	c.expectCommand(3, "binary-key: false", "check")
-	c.expectCommand(4, "binary-key: false", "run", "--until-caught-up")
-	c.setPolling(yamlMap{"topic": c.eventTopic(), "binary-key": false}).sendByteaKey()
-	c.wantEventKeys(`\x6b`, `\x6b`)
+	for name, lines := range map[string]yamlMap{
+		"the release has stored nothing":      {},
+		"the release has stored its mappings": {"dead-letter": yamlMap{"events": "wait"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newByteaKeyScenario(t, "polling").set(lines)
+			c.release = release0110
+			c.sendByteaKey()
+			c.upgrade()
+			c.expectCommand(3, "binary-key: false", "check")
+			c.expectCommand(4, "binary-key: false", "run", "--until-caught-up")
+			c.setPolling(yamlMap{"topic": c.eventTopic(), "binary-key": false}).sendByteaKey()
+			c.wantEventKeys(`\x6b`, `\x6b`)
+		})
+	}
 }
 
 func TestANewPollingConnectorSendsTheBytesOfItsKeys(t *testing.T) {

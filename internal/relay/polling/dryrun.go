@@ -38,7 +38,7 @@ func (d *DryRun) Tables(
 ) (p survey.Preview, err error) {
 	s := &session{p: d.Poller, log: d.Poller.o.Logger, conn: conn, catalog: kafka.NewTopics(nil)}
 	s.admin, s.mappings = d.admin, bindings.NewMappings(f.Checkpoint.Bindings)
-	s.storesMappings, s.hasRun = d.Poller.o.EventsWait, f.Checkpoint.Bindings != nil
+	s.storesMappings, s.stored = d.Poller.o.EventsWait, f.Checkpoint.Bindings
 	// A connector that stores its mappings has made them before the migration, even if a database in CI has none.
 	if conn.PgConn().TxStatus() != 'T' {
 		d.mapped = s.mappings

@@ -63,19 +63,19 @@ func (s *session) ranBefore(ctx context.Context) (ran, isKnown bool, err error) 
 	return len(missing) == 0, true, connector.OnKafka(err)
 }
 
-// checkBinaryKey refuses a start if the default of binary-key may change the keys of a table's events. Mappings have
-// been stored by default for as long as keys have been binary, so stored mappings end the doubt. So does a first start
-// that stores them.
+// checkBinaryKey refuses a start if the default of binary-key may change the keys of a table's events. Stored
+// mappings with BinaryKeys end the doubt. So does a first start that stores them.
 func (s *session) checkBinaryKey(ctx context.Context, o Outbox, rel *replication.Relation) error {
 	lacksKafka := s.admin == nil && s.storesMappings // a dry run, which has not seen the mappings
-	if lacksKafka || s.hasRun || !s.router.OutboxEntry(rel).BinaryKeyImplied {
+	isSettled := s.p.Started() || s.stored != nil && !lacksBinaryKeys(s.stored)
+	if lacksKafka || isSettled || !s.router.OutboxEntry(rel).BinaryKeyImplied {
 		return nil
 	}
 	if binary, err := s.router.HasBinaryKey(rel); err != nil || !binary {
 		return err
 	}
 	ran, isKnown, err := s.ranBefore(ctx)
-	firstStartStoresMappings := isKnown && !ran && s.storesMappings
+	firstStartStoresMappings := isKnown && !ran && s.stored == nil && s.storesMappings
 	if err != nil || firstStartStoresMappings {
 		return err
 	}

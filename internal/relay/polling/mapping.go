@@ -3,6 +3,7 @@ package polling
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -38,8 +39,8 @@ func (s *session) inspectMapped(ctx context.Context, store *kafka.Store) error {
 	if err := s.sender.Begin(ctx, s.conn, checkpoint.Checkpoint{Bindings: s.mappings.Copy().Bind(stored)}); err != nil {
 		return err
 	}
-	s.hasRun = stored != nil || s.p.Started()
-	s.waitsForFile = s.p.o.EventsWait && s.hasRun
+	hasRun := stored != nil || s.p.Started()
+	s.stored, s.waitsForFile = stored, s.p.o.EventsWait && hasRun
 	if err := s.inspect(ctx); s.waitsForFile && errors.Is(err, outbox.ErrNoMark) {
 		return connector.WaitFor(errUnfit, err)
 	} else if err != nil {
@@ -58,8 +59,13 @@ func (s *session) inspectMapped(ctx context.Context, store *kafka.Store) error {
 
 func (s *session) storeMappings(ctx context.Context, store *kafka.Store, stored *checkpoint.Bindings) error {
 	next := s.mappings.Bind(stored)
-	if next == stored {
+	if next == stored && !lacksBinaryKeys(stored) {
 		return nil
+	}
+	next = next.Clone()
+	next.Outboxes = slices.Clone(next.Outboxes)
+	for i := range next.Outboxes {
+		next.Outboxes[i].BinaryKeys = true // checkBinaryKey has passed
 	}
 	if err := store.EnsureTopic(ctx); err != nil {
 		return err
@@ -69,6 +75,11 @@ func (s *session) storeMappings(ctx context.Context, store *kafka.Store, stored 
 	s.p.stall.Delivering(time.Now())
 	defer s.p.stall.Delivering(time.Time{})
 	return store.WriteMappings(ctx, next)
+}
+
+// lacksBinaryKeys reports whether b has a mapping whose events may have had their bytea keys as text.
+func lacksBinaryKeys(b *checkpoint.Bindings) bool {
+	return b != nil && slices.ContainsFunc(b.Outboxes, func(m checkpoint.OutboxMapping) bool { return !m.BinaryKeys })
 }
 
 // doWithoutStore turns err into a warning if Kafka does not allow the checkpoint topic.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
@@ -54,10 +55,10 @@ type session struct {
 
 	mappings       *bindings.Mappings
 	storesMappings bool
-	hasRun         bool      // in this process, or in one that has stored its mappings
-	waitsForFile   bool      // an entry that does not fit its table is not refused
-	waitingSince   time.Time // when the first event of this session had to wait, or zero
-	failedShard    int64     // of the last row that could not be routed
+	stored         *checkpoint.Bindings // by an earlier session, or nil
+	waitsForFile   bool                 // an entry that does not fit its table is not refused
+	waitingSince   time.Time            // when the first event of this session had to wait, or zero
+	failedShard    int64                // of the last row that could not be routed
 }
 
 func (p *Poller) session(ctx context.Context) error {
