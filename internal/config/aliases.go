@@ -15,13 +15,14 @@ const nodeBytes = 64
 
 // aliases replaces the aliases and merge keys of a document with what they refer to.
 type aliases struct {
-	sizes map[*yaml.Node]int // of finished nodes, with their descendants
+	sizes map[*yaml.Node]int // of the nodes that had an anchor, with their descendants
 }
 
 // resolveAliases changes root in place. It removes the anchors that an alias uses, and those of lists and mappings.
 // The others stay, to be reported: in "password: &a b", the user did not mean an anchor.
 func (d *decoder) resolveAliases(root *yaml.Node) bool {
-	if (aliases{sizes: map[*yaml.Node]int{}}).resolve(root) < maxNodes {
+	if size := (aliases{sizes: map[*yaml.Node]int{}}).resolve(root); size < maxNodes {
+		d.seen = make(map[string]location, size/2) // a key and its value are two nodes
 		return true
 	}
 	d.problems.add(Problem{
@@ -36,7 +37,10 @@ func (a aliases) resolve(n *yaml.Node) int {
 	if size, seen := a.sizes[n]; seen {
 		return size
 	}
-	a.sizes[n] = maxNodes // seen only by a cycle
+	isShared := n.Anchor != "" // its aliases come later, so none has removed it yet
+	if isShared {
+		a.sizes[n] = maxNodes // seen only by a cycle
+	}
 	size := 1 + len(n.Value)/nodeBytes
 	for i, child := range n.Content {
 		if child.Kind == yaml.AliasNode {
@@ -52,12 +56,16 @@ func (a aliases) resolve(n *yaml.Node) int {
 	if n.Kind != yaml.ScalarNode {
 		n.Anchor = ""
 	}
-	if n.Kind == yaml.MappingNode && size < maxNodes {
+	if n.Kind == yaml.MappingNode && size < maxNodes && slices.ContainsFunc(n.Content, isMergeKey) {
 		merge(n)
 	}
-	a.sizes[n] = size
+	if isShared {
+		a.sizes[n] = size
+	}
 	return size
 }
+
+func isMergeKey(n *yaml.Node) bool { return n.Tag == "!!merge" }
 
 // merge replaces each << of a mapping with the entries of its mappings. The mapping's own keys win, then the first.
 func merge(n *yaml.Node) {
@@ -69,7 +77,7 @@ func merge(n *yaml.Node) {
 			from = entry[1].Content
 		}
 		notMapping := func(m *yaml.Node) bool { return m.Kind != yaml.MappingNode }
-		if entry[0].Tag != "!!merge" || slices.ContainsFunc(from, notMapping) {
+		if !isMergeKey(entry[0]) || slices.ContainsFunc(from, notMapping) {
 			own, keys[entry[0].Value] = append(own, entry...), true
 			continue
 		}

@@ -157,12 +157,12 @@ func (d *decoder) group(n *yaml.Node, path string, v reflect.Value) {
 	fields := fieldsOf(v)
 	for _, e := range entries {
 		i := slices.IndexFunc(fields, func(f field) bool { return f.key == e.key })
-		retired, isRetired := retiredKey(join(path, e.key))
+		retired, isRetired := retiredKey(e.path)
 		switch {
 		case i >= 0:
-			d.value(e.node, join(path, e.key), fields[i].value)
+			d.value(e.node, e.path, fields[i].value)
 		case isRetired:
-			d.retired(e.node, join(path, e.key), retired)
+			d.retired(e.node, e.path, retired)
 		case path != "" || !strings.HasPrefix(e.key, "x-"): // these hold anchors, as in a Compose file
 			d.reportUnknown(e, path, v)
 		}
@@ -172,6 +172,7 @@ func (d *decoder) group(n *yaml.Node, path string, v reflect.Value) {
 // entry is one key of a mapping with its value.
 type entry struct {
 	key  string
+	path string // of the value
 	line int
 	node *yaml.Node
 }
@@ -186,8 +187,7 @@ func (d *decoder) entries(n *yaml.Node, path string, t reflect.Type) ([]entry, b
 		d.add(n, path, t, "must be a mapping", "write keys and values: "+d.exampleKeys(path))
 		return nil, false
 	}
-	var list []entry
-	first := make(map[string]int)
+	list, first := make([]entry, 0, len(n.Content)/2), make(map[string]int, len(n.Content)/2)
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k, node := n.Content[i], n.Content[i+1]
 		if k.Kind != yaml.ScalarNode || k.Tag == "!!merge" {
@@ -212,8 +212,9 @@ func (d *decoder) entries(n *yaml.Node, path string, t reflect.Type) ([]entry, b
 			continue
 		}
 		first[key] = k.Line
-		d.seen[join(path, key)] = location{line: k.Line, text: scalarText(node)}
-		list = append(list, entry{key: key, line: k.Line, node: node})
+		e := entry{key: key, path: join(path, key), line: k.Line, node: node}
+		d.seen[e.path] = location{line: k.Line, text: scalarText(node)}
+		list = append(list, e)
 	}
 	return list, true
 }
@@ -224,7 +225,7 @@ func (d *decoder) reportUnknown(e entry, path string, v reflect.Value) {
 	if d.problems.isFull() {
 		return
 	}
-	p := Problem{Path: join(path, e.key), Line: e.line, Reason: "unknown key"}
+	p := Problem{Path: e.path, Line: e.line, Reason: "unknown key"}
 	var siblings []string
 	secretNear := false
 	for _, f := range fieldsOf(v) {
@@ -374,10 +375,10 @@ func (d *decoder) dictionary(n *yaml.Node, path string, v reflect.Value) {
 	if !ok {
 		return
 	}
-	m := reflect.MakeMap(v.Type())
+	m := reflect.MakeMapWithSize(v.Type(), len(entries))
 	for _, e := range entries {
 		elem := reflect.New(v.Type().Elem()).Elem()
-		d.value(e.node, join(path, e.key), elem)
+		d.value(e.node, e.path, elem)
 		m.SetMapIndex(reflect.ValueOf(e.key), elem)
 	}
 	if len(entries) > 0 {

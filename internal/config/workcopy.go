@@ -44,10 +44,8 @@ func (g Globs) Capture(schema, table string) bool {
 	if !g.Match(schema, table) {
 		return false
 	}
-	if !isWorkingCopy(schema, table) {
-		return true
-	}
-	return slices.ContainsFunc(g, func(p string) bool { return isExact(p) && (Globs{p}).Match(schema, table) })
+	isNamed := slices.ContainsFunc(g, func(p string) bool { return isExact(p) && (Globs{p}).Match(schema, table) })
+	return isNamed || !isWorkingCopy(schema, table)
 }
 
 // Explicit reports whether a table is excluded, or listed by its exact name. That overrides what the patterns say
