@@ -59,13 +59,13 @@ func NumberedColumns(ctx context.Context, conn *pgx.Conn, names []string, oids [
 }
 
 func numberedTables(ctx context.Context, conn *pgx.Conn, condition string, args ...any) ([]NumberedTable, error) {
+	// Both aggregates get the rows in the same order, and any order will do. A sort would double the time.
 	query := `
-SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
-       array_agg(a.attnum ORDER BY a.attnum), array_agg(a.attname::text ORDER BY a.attnum)
-  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-  JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
- WHERE c.relkind IN ('r', 'p') AND (` + condition + `)
- GROUP BY c.oid, n.nspname, c.relname, c.relkind`
+SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', a.numbers, a.names
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace, LATERAL (
+       SELECT array_agg(attnum), array_agg(attname::text) FROM pg_catalog.pg_attribute
+        WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped HAVING count(*) > 0) a (numbers, names)
+ WHERE c.relkind IN ('r', 'p') AND (` + condition + `)`
 	tables, err := postgres.Relist(ctx, conn, func(row pgx.CollectableRow) (t NumberedTable, err error) {
 		var (
 			numbers []int16

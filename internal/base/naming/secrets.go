@@ -113,6 +113,11 @@ func MayBeSecret(column string) bool {
 // IsSecretName reports whether a column of some type would look like a secret under this name, in any table.
 func IsSecretName(column string) bool { return secretName.MatchString(words(column)) }
 
+// words returns a name in lower case, with an underscore between its words.
 func words(name string) string {
+	isPlain := strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == "" && !strings.Contains(name, "__")
+	if isPlain { // most names, and the expressions are slow
+		return name
+	}
 	return strings.ToLower(wordSeparators.ReplaceAllString(wordBoundary.ReplaceAllString(name, "${1}_$2"), "_"))
 }

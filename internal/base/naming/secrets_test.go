@@ -11,7 +11,7 @@ func TestASecretIsKnownByItsNameAndType(t *testing.T) {
 		want              bool
 	}{
 		{"S", "password,password_hash,encrypted_password,passwordHash,access_token,api_key,apiKey,otp_secret,ssn", true},
-		{"S", "email_change_token_new,auth_code,card_number,secrets,hmac_key,api key,API-Key,refresh_tokens", true},
+		{"S", "email_change_token_new,auth_code,card_number,secrets,hmac_key,api key,API-Key,api__key,refresh_tokens", true},
 		{"S", "password_algorithm,token_type,tokens_used,input_tokens,key,cache_key,secretary,basalt,passenger", false},
 		{"N", "pin,card_number", true},
 		{"N", "cost_per_token,max_api_keys", false},

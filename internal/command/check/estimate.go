@@ -31,6 +31,7 @@ type Estimate struct {
 }
 
 // sizesSQL sums up tables by their leaves. It scales the row count to the current size, as the planner does.
+// Without the OFFSET, each use of a column of s would measure the files again.
 const sizesSQL = `
 SELECT coalesce(sum(n), 0)::int8, coalesce(sum(bytes), 0)::int8, coalesce(sum(bytes + n * (names + $2)), 0)::int8
   FROM pg_catalog.pg_class c, pg_catalog.pg_relation_size(c.oid) heap, LATERAL (
@@ -39,7 +40,7 @@ SELECT coalesce(sum(n), 0)::int8, coalesce(sum(bytes), 0)::int8, coalesce(sum(by
                    THEN c.reltuples::float8 / c.relpages * heap / pg_catalog.current_setting('block_size')::int
                    ELSE pg_catalog.pg_stat_get_live_tuples(c.oid) END AS n,
               (SELECT coalesce(sum(length(attname) + 4), 0) FROM pg_catalog.pg_attribute
-                WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS names) s
+                WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS names OFFSET 0) s
  WHERE c.relkind = 'r' AND c.oid IN (
        SELECT unnest($1::oid[]) UNION SELECT p.relid FROM unnest($1::oid[]) t, pg_catalog.pg_partition_tree(t) p)`
 

@@ -53,9 +53,6 @@ func (s *Surveyor) unmatchedColumns(v *Result) (texts []string) {
 // unmatchedColumnsOf describes the exact column names under a table pattern that none of its tables has had. With
 // patterns, it also describes the column patterns of a named table that match nothing.
 func (s *Surveyor) unmatchedColumnsOf(v *Result, entry string, patterns bool) (found []*checkpoint.Refusal) {
-	if !slices.ContainsFunc(v.all, func(t replication.Table) bool { return glob.Covers(entry, t.String()) }) {
-		return nil
-	}
 	bound := map[string]bool{}
 	for _, t := range v.Columns.Bound[entry] {
 		for name := range t.Columns {
@@ -70,6 +67,10 @@ func (s *Surveyor) unmatchedColumnsOf(v *Result, entry string, patterns bool) (f
 			!slices.ContainsFunc(names, func(name string) bool { return glob.CoversColumn(column, name) }) {
 			found = append(found, router.RefuseUnmatched(entry, column))
 		}
+	}
+	isCovered := func(t replication.Table) bool { return glob.Covers(entry, t.String()) }
+	if len(found) == 0 || !slices.ContainsFunc(v.all, isCovered) { // last, because each table may have an entry
+		return nil
 	}
 	return found
 }

@@ -90,11 +90,16 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 	if err != nil {
 		return nil, err
 	}
+	isTable := map[string]bool{}
+	for _, t := range v.all {
+		isTable[t.String()] = true
+	}
+	for _, r := range v.others {
+		if r.Kind == replication.KindUnlogged && r.Root == "" {
+			isTable[r.String()] = true
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		isTable := slices.ContainsFunc(v.all, func(t replication.Table) bool { return t.String() == name }) ||
-			slices.ContainsFunc(v.others, func(r replication.OtherRelation) bool {
-				return r.String() == name && r.Kind == replication.KindUnlogged && r.Root == ""
-			})
 		_, exists := named[name]
 		switch {
 		case glob.IsPattern(name): // its tables come and go
@@ -103,7 +108,7 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 					refusals = append(refusals, r)
 				}
 			}
-		case isTable, exists && byLeaf, exists && !v.in.Checkpoint.IsZero():
+		case isTable[name], exists && byLeaf, exists && !v.in.Checkpoint.IsZero():
 			// If a table became a partition later, its hidden columns are hidden in its root too.
 		case exists:
 			refusals = append(refusals, &checkpoint.Refusal{
