@@ -23,6 +23,10 @@ const (
 	keyNamesSQL = `ARRAY(SELECT a.attname::text` + keyAttributesSQL + ` ORDER BY array_position(i.indkey, a.attnum))`
 )
 
+// KeySQL is a query for the columns of Relation.Key, in the order of their index. It has no row for a keyless table.
+var KeySQL = `SELECT ` + keyNamesSQL + ` FROM pg_catalog.pg_index i
+           WHERE i.indrelid = c.oid AND ` + catalogsql.KeyIndex("c") + ` LIMIT 1`
+
 var impliedKeySQL = `
 SELECT ` + keyNamesSQL + `
   FROM (SELECT i.* FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
@@ -52,8 +56,7 @@ func KeyDefinitions(ctx context.Context, conn *Conn, tables []uint32) (keys map[
 	// The last subquery hides the length of the array from the planner, which then keeps its plan.
 	query := `
 SELECT json_object_agg(c.oid, json_build_object('implied', (` + impliedKeySQL + `),
-  'key', (SELECT ` + keyNamesSQL + ` FROM pg_catalog.pg_index i
-           WHERE i.indrelid = c.oid AND ` + catalogsql.KeyIndex("c") + ` LIMIT 1),
+  'key', (` + KeySQL + `),
   'columns', (SELECT json_agg(json_build_object('name', a.attname, 'nullable', NOT ` + catalogsql.HasNoNull("a") + `,
                        'type', a.atttypid::int8,
                        'default', regexp_replace(pg_catalog.pg_get_expr(d.adbin, 0), '^nextval[(].*', 'nextval()')))

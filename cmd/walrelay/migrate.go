@@ -237,6 +237,7 @@ func (m *migration) checkStart(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	o.SkipEstimate = true
 	var problems []migrate.Difference
 	redactor := m.o.Config.Redactor()
 	findings, _ := check.Run(ctx, o) // the summary repeats them

@@ -51,7 +51,8 @@ type Options struct {
 	// Tally, if not nil, is shared by the runs for several files. Each run adds its needs to those of the earlier ones.
 	Tally Tally
 
-	Columns bool // fill in Summary.Columns
+	Columns      bool // fill in Summary.Columns
+	SkipEstimate bool // leave out Summary.Estimate, which opens the files of all tables
 	// OnProgress, if not nil, is called as each step begins and proceeds. total is 0 if the step is not counted.
 	OnProgress func(step string, done, total int)
 

@@ -83,7 +83,9 @@ func (d *database) summarize(ctx context.Context) (*Summary, error) {
 	}
 	s.topics = slices.Sorted(maps.Keys(topics))
 	s.Topics = len(topics)
-	s.Estimate, s.noEstimate = d.estimate(ctx, unread, backlogs) // a locked table is no problem of the connector
+	if !d.o.SkipEstimate {
+		s.Estimate, s.noEstimate = d.estimate(ctx, unread, backlogs) // a locked table is no problem of the connector
+	}
 	return s, nil
 }
 

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -105,7 +107,11 @@ func ReadTables(ctx context.Context, o Relay) ([]Table, error) {
 	for _, t := range tables {
 		oids = append(oids, t.OID)
 	}
-	keys, err := replication.KeyDefinitions(ctx, conn, oids)
+	columns, err := readColumns(ctx, conn, oids)
+	if err != nil {
+		return nil, err
+	}
+	implied, err := replication.ImpliedKeys(ctx, conn, oids)
 	if err != nil {
 		return nil, err
 	}
@@ -114,14 +120,13 @@ func ReadTables(ctx context.Context, o Relay) ([]Table, error) {
 		return nil, err
 	}
 	for i, t := range tables {
+		t.Columns, t.Key = columns[t.OID], t.Identity
 		if err := t.markSecrets(ctx, conn, name, secrets[t.OID]); err != nil {
 			return nil, err
 		}
-		k := keys[t.OID]
-		t.Identity, t.Key = k.Key, k.Key
-		outside := func(name string) bool { return k.Key != nil && !slices.Contains(k.Key, name) }
-		if k.Implied != nil && !slices.ContainsFunc(k.Implied, outside) {
-			t.Key = k.Implied
+		outside := func(name string) bool { return t.Identity != nil && !slices.Contains(t.Identity, name) }
+		if key := implied[t.OID]; key != nil && !slices.ContainsFunc(key, outside) {
+			t.Key = key
 		}
 		tables[i] = t
 	}
@@ -143,7 +148,6 @@ func (t Table) markSecrets(
 	return err
 }
 
-// In tablesSQL, t is a column's type, and e the base of a domain, the element of an array, or else t.
 var tablesSQL = `
 WITH published AS MATERIALIZED (SELECT relid FROM pg_catalog.pg_get_publication_tables($1::text))
 SELECT json_agg(json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname,
@@ -159,26 +163,47 @@ SELECT json_agg(json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name
           FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
          WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid AND i.indexprs IS NULL
          ORDER BY i.indisprimary DESC, i.indisclustered DESC, x.relname LIMIT 1),
-  'columns',
-       (SELECT json_agg(json_build_object('name', a.attname, 'text', t.typcategory = 'S',
-                 'notnull', ` + catalogsql.HasNoNull("a") + `,
-                 'default', a.atthasdef AND a.attgenerated = '',
-                 'type', CASE WHEN t.typcategory = 'E' THEN 'enum' WHEN e.typcategory = 'E' THEN '_enum'
-                              WHEN t.typtype = 'd' THEN e.typname ELSE t.typname END,
-                 'converted', t.typname = 'name' OR e.typname IN ('name', 'tsquery') OR a.attndims > 1
-                   OR t.typcategory = 'A' AND e.typtype = 'd'
-                   OR e.typname = 'numeric' AND a.atttypmod >= 0 AND (a.atttypmod - 4) & 1024 <> 0,
-                 'unknown', e.typtype IN ('c', 'm') OR e.typname ~ '^(pg_|reg|xid8?$|tid$|jsonpath$)' AND e.oid < 16384
-                   OR e.typtype IN ('b', 'r') AND e.oid >= 16384 AND e.typname NOT IN
-                     ('hstore', 'citext', 'ltree', 'geometry', 'geography', 'vector', 'halfvec', 'sparsevec'))
-                 ORDER BY a.attnum)
-          FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
-          JOIN pg_catalog.pg_type e ON e.oid = coalesce(nullif(t.typbasetype, 0), nullif(t.typelem, 0), t.oid)
-         WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)) ORDER BY n.nspname, c.relname)
+  'identity', (` + replication.KeySQL + `)) ORDER BY n.nspname, c.relname)
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.oid IN (TABLE published)
     OR c.relkind IN ('r', 'p') AND NOT c.relispartition AND n.nspname !~ '^(pg_|information_schema$)'
        AND c.oid NOT IN (SELECT coalesce(pg_catalog.pg_partition_root(relid)::oid, relid) FROM published)`
+
+// In columnsSQL, t is a column's type, and e the base of a domain, the element of an array, or else t.
+var columnsSQL = `
+SELECT a.attrelid, a.attname::text,
+       CASE WHEN t.typcategory = 'E' THEN 'enum' WHEN e.typcategory = 'E' THEN '_enum'
+            WHEN t.typtype = 'd' THEN e.typname ELSE t.typname END::text,
+       t.typcategory = 'S', ` + catalogsql.HasNoNull("a") + `, a.atthasdef AND a.attgenerated = '',
+       t.typname = 'name' OR e.typname IN ('name', 'tsquery') OR a.attndims > 1
+         OR t.typcategory = 'A' AND e.typtype = 'd'
+         OR e.typname = 'numeric' AND a.atttypmod >= 0 AND (a.atttypmod - 4) & 1024 <> 0 AS converted,
+       e.typtype IN ('c', 'm') OR e.typname ~ '^(pg_|reg|xid8?$|tid$|jsonpath$)' AND e.oid < 16384
+         OR e.typtype IN ('b', 'r') AND e.oid >= 16384 AND e.typname NOT IN
+           ('hstore', 'citext', 'ltree', 'geometry', 'geography', 'vector', 'halfvec', 'sparsevec') AS unknown
+  FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+  JOIN pg_catalog.pg_type e ON e.oid = coalesce(nullif(t.typbasetype, 0), nullif(t.typelem, 0), t.oid)
+ WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped
+ ORDER BY a.attrelid, a.attnum`
+
+// readColumns returns the columns of tables, by OID.
+func readColumns(ctx context.Context, conn *replication.Conn, oids []uint32) (map[uint32][]Column, error) {
+	var (
+		oid uint32
+		c   Column
+	)
+	columns := map[uint32][]Column{}
+	fields := []any{&oid, &c.Name, &c.Type, &c.Text, &c.NotNull, &c.Default, &c.Converted, &c.Unknown}
+	rows, _ := conn.Query(ctx, columnsSQL, oids) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, fields, func() error {
+		columns[oid] = append(columns[oid], c)
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list columns: %w", err)
+	}
+	return columns, nil
+}
 
 // VerifyFile refuses an existing configuration that is for another slot, or that selects other tables or exposes
 // more columns than the translation. The file may be older than the connector's options or the tables.

@@ -69,40 +69,44 @@ func Connection(in Input) (Translation, error) { return newTranslator(in).finish
 // have its default either changes the result or is named in a difference.
 func Translate(in Input) (Translation, error) {
 	in.lists, in.columnNames = map[listKey]*patterns{}, normalizedColumns(in.Tables)
-	t := translateAll(in)
+	t := newTranslator(in)
+	for _, step := range t.steps() {
+		step()
+	}
 	t.reportUnused()
 	return t.finish()
 }
 
-func translateAll(in Input) *translator {
-	t := newTranslator(in)
-	t.copyOptions()
-	t.selectTables()
-	t.selectColumns()
-	t.converters()
-	t.transforms()
-	t.hideColumns()
-	t.includeSecrets()
-	t.keys()
-	t.extractKeys()
-	t.translateRowTransforms()
-	t.verifyRows()
-	t.reportQuirks()
-	t.skipUnchanged()
-	t.snapshot()
-	t.signalTable()
-	t.topics()
-	t.operations()
-	t.newTopics()
-	t.failures()
-	t.postProcessors()
-	t.heartbeatQuery()
-	t.snapshotStatements()
-	t.replicaIdentities()
-	t.transactionMetadata()
-	t.sourceTypes()
-	t.reportUnread()
-	return t
+// steps returns the parts of a translation, in their order.
+func (t *translator) steps() []func() {
+	return []func(){
+		t.copyOptions,
+		t.selectTables,
+		t.selectColumns,
+		t.converters,
+		t.transforms,
+		t.hideColumns,
+		t.includeSecrets,
+		t.keys,
+		t.extractKeys,
+		t.translateRowTransforms,
+		t.verifyRows,
+		t.reportQuirks,
+		t.skipUnchanged,
+		t.snapshot,
+		t.signalTable,
+		t.topics,
+		t.operations,
+		t.newTopics,
+		t.failures,
+		t.postProcessors,
+		t.heartbeatQuery,
+		t.snapshotStatements,
+		t.replicaIdentities,
+		t.transactionMetadata,
+		t.sourceTypes,
+		t.reportUnread,
+	}
 }
 
 // maxName keeps the connector's name below walrelay's limit.
@@ -427,8 +431,19 @@ func (t *translator) sameWithout(option string, without Input) bool {
 	if used, known := t.used[option]; known {
 		return !used
 	}
-	// Many options are about the connection, which is quick to translate.
-	return newTranslator(t.Input).equals(newTranslator(without)) && t.equals(translateAll(without))
+	// Most options show their effect early: in the connection, or as a difference, which no later step removes.
+	other := newTranslator(without)
+	if !newTranslator(t.Input).equals(other) {
+		return false
+	}
+	isNew := func(d Difference) bool { return !t.reported[d] }
+	for _, step := range other.steps() {
+		step()
+		if other.errs != nil || slices.ContainsFunc(other.out.Differences, isNew) {
+			return false
+		}
+	}
+	return t.equals(other)
 }
 
 func (t *translator) equals(other *translator) bool {

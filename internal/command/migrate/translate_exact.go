@@ -107,7 +107,10 @@ func (t *translator) reportColumns(option, effect string, affected func(Table, C
 	var names []string
 	for _, table := range t.captured {
 		for _, c := range table.Columns {
-			if name := table.String() + "." + c.Name; affected(table, c) && t.visible(name) {
+			if !affected(table, c) {
+				continue
+			}
+			if name := table.String() + "." + c.Name; t.visible(name) {
 				names = append(names, name)
 			}
 		}
