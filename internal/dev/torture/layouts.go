@@ -79,8 +79,8 @@ func (p *plan) drawTenancy() {
 	p.config["outbox"] = append(p.config["outbox"].([]section), entry)
 
 	first := p.newTenant()
-	if p.skipsPendingRows() {
-		first.Since, first.pending = math.MaxInt64, ""
+	if p.skipsPendingRows() { // unless the entry agrees, the status and the audit ask for the existing rows
+		entry["snapshot"], first.Since, first.pending = "none", math.MaxInt64, ""
 	}
 	p.tenants = []*outbox{first}
 }

@@ -224,3 +224,23 @@ func TestChangesOfKafkaLeaveTheOtherDrawsAlone(t *testing.T) {
 		}
 	}
 }
+
+// The audit rightly reports the unsent rows of an outbox whose entry asks for them.
+func TestAnEntryAgreesIfItsExistingRowsAreNotOwed(t *testing.T) {
+	tenants := 0
+	for seed := range uint64(60) {
+		p := drawPlan(spec{Seed: seed, Postgres: 18, Kafka: fakeKafka, Layout: tenantLayout}, "w")
+		if !p.skipsPendingRows() {
+			continue
+		}
+		tenants++
+		for _, entry := range p.config["outbox"].([]section) {
+			if entry["table"] != nil && entry["snapshot"] != "none" {
+				t.Errorf("seed %d has snapshot.mode: never, and the entry %v", seed, entry)
+			}
+		}
+	}
+	if tenants == 0 {
+		t.Error("no world has snapshot.mode: never")
+	}
+}
