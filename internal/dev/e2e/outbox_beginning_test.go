@@ -138,3 +138,25 @@ func TestRowsThatANewOutboxWillNotSendAreNamedBeforehand(t *testing.T) {
 	c.set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
 	checkSays("first set snapshot: all")
 }
+
+func TestRowsThatModeNeverHasLeftUnsentAreMissingUntilTheWarningIsDismissed(t *testing.T) {
+	t.Parallel()
+	c := newBacklogScenario(t, numberedColumns, yamlMap{"snapshot": "pending"})
+	c.set(yamlMap{"snapshot": yamlMap{"mode": "never"}})
+	c.pg.Exec(numberedEvents(1, 1))
+	c.start()
+	c.waitIncident("outbox-rows-ignored")
+	c.expectCommand(3, "missing", "verify")
+
+	c.expectCommand(0, "", "dismiss", "outbox-rows-ignored", "--table", "public.outbox", "--yes")
+	c.expectCommand(0, "10 rows have no event", "verify", "--repair", "--table", "public.outbox")
+
+	// A later row has no such excuse. Its new id has no event.
+	c.pg.Exec("INSERT INTO outbox (aggregate_id, aggregate_seq, payload, created_at) VALUES ('new', 1, '1', now())")
+	c.kafka.WaitCommitted(t, c.name+".events", 1)
+	c.pg.Exec("UPDATE outbox SET event_id = gen_random_uuid() WHERE aggregate_id = 'new'")
+	c.expectCommand(0, "repaired 1 of 1 rows", "verify", "--repair", "--table", "public.outbox")
+	if n := len(c.kafka.Committed(t, c.name+".events")); n != 2 {
+		t.Errorf("%d events, want only the later row and its repair", n)
+	}
+}

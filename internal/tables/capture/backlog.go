@@ -110,7 +110,8 @@ func (p *Planner) warnIgnored(ctx context.Context, t snapshot.Table) error {
 			Str("hint", "to send them, run: "+snapshot.VerifyCommand(t)+" --repair").Msg(logmsg.BacklogIgnored)
 		p.State.Incidents.Report(gapstate.Incident{
 			ID: "outbox-rows-ignored", Table: t.String(), Text: t.String() + ": " + logmsg.BacklogIgnored,
-			Remedy: "if consumers lack their events, send them", Command: snapshot.VerifyCommand(t) + " --repair",
+			Remedy:  "to leave them unsent, set snapshot: none in its outbox entry; if consumers lack their events, send them",
+			Command: snapshot.VerifyCommand(t) + " --repair",
 		})
 	}
 	return err

@@ -35,6 +35,7 @@ type events struct {
 	mark    int // the column that marks published rows; -1 for none
 	table   outbox.Table
 	doubt   *outbox.Doubt // why the table's column status is not used as its mark
+	ignored time.Time     // see ignoredUntil
 
 	skipsMarked bool // by marked-inserts: skip, or by an answer
 	respells    bool // see appendSpelled
@@ -76,7 +77,12 @@ func (e *events) open(ctx context.Context, c *tablePass) (err error) {
 	if e.doubt != nil {
 		e.mark = -1 // a guess excuses no missing event
 	}
-	if err := e.expiry.open(ctx, c); err != nil {
+	state, err := c.gapState(ctx)
+	if err != nil {
+		return err
+	}
+	e.ignored = c.ignoredUntil(state)
+	if err := e.expiry.open(ctx, c, state); err != nil {
 		return err
 	}
 	return e.moved.open(ctx, c)

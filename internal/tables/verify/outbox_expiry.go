@@ -61,16 +61,12 @@ func (c *tablePass) prepareExpiry() {
 }
 
 // open finds what shows the age of a row.
-func (x *eventExpiry) open(ctx context.Context, c *tablePass) (err error) {
+func (x *eventExpiry) open(ctx context.Context, c *tablePass, state gapstate.State) error {
 	x.created = slices.IndexFunc(c.rel.Columns, func(k replication.Column) bool {
 		return k.Name == c.events.table.Created
 	})
 	if x.created >= 0 && c.rel.Columns[x.created].TypeOID != pgtype.TimestamptzOID {
 		x.zone = absent.MaxZoneOffset
-	}
-	state, err := c.gapState(ctx)
-	if err != nil {
-		return err
 	}
 	if entry := c.Router.OutboxEntry(c.rel); entry != nil {
 		_, x.renamed = state.FormerNames(entry)

@@ -3,7 +3,9 @@ package verify
 import (
 	"time"
 
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tables/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -16,7 +18,7 @@ func (c *tablePass) origin(tuple replication.Tuple, beforeGap bool) byte {
 	switch {
 	case c.mayBeSkipped(tuple):
 		return rowHistory
-	case !e.mayBeOlder(tuple):
+	case !e.mayBeOlder(tuple) && !e.wasIgnored(tuple):
 		return rowRequired
 	case skipsAll && x.followsBeginning(x.createdAt(tuple), beforeGap):
 		return rowRequired
@@ -24,6 +26,37 @@ func (c *tablePass) origin(tuple replication.Tuple, beforeGap bool) byte {
 		return rowHistory
 	}
 	return rowOptional
+}
+
+// ignoredUntil returns the time before which snapshot.mode: never has left the rows of an outbox unsent. It is zero
+// while a warning is about those rows, because its remedy is a repair, which must find them missing.
+func (c *tablePass) ignoredUntil(state gapstate.State) time.Time {
+	wasRead := !c.events.began.IsZero()
+	if !c.o.Snapshot.Never || wasRead {
+		return time.Time{}
+	}
+	for _, i := range state.Incidents {
+		concerns := i.Table == "" || i.Table == c.table.String()
+		if concerns && i.ID == rowsIgnored {
+			return time.Time{}
+		}
+	}
+	began := c.member.Began.At
+	gap, allGaps := stale.WindowOf(c.member)
+	coversBeginning := !gap.From.IsZero() && !gap.From.After(began)
+	if !allGaps || coversBeginning {
+		return time.Time{}
+	}
+	return began
+}
+
+// wasIgnored reports whether its time shows that snapshot.mode: never has left a row unsent.
+func (e *events) wasIgnored(tuple replication.Tuple) bool {
+	if e.ignored.IsZero() {
+		return false
+	}
+	created := e.expiry.createdAt(tuple)
+	return !created.IsZero() && created.Add(e.expiry.zone).Before(e.ignored)
 }
 
 // mayBeSkipped reports whether marked-inserts: skip may have left a row out. A mark counts as the connector's own only

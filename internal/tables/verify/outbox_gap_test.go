@@ -5,8 +5,11 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/internal/outbox/absent"
 	"github.com/walrelay/walrelay/internal/tables/stale"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 func TestOnlyEvidenceShowsThatARowIsNewerThanItsOutbox(t *testing.T) {
@@ -32,6 +35,51 @@ func TestOnlyEvidenceShowsThatARowIsNewerThanItsOutbox(t *testing.T) {
 		x.gap, x.began = stale.Window{From: ago(10), To: ago(8)}, checkpoint.CatalogPoll{At: ago(20)}
 		if got := x.followsBeginning(c.created, c.beforeGap); got != c.want {
 			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
+
+func TestModeNeverExcusesOnlyOldRowsThatNoWarningAsksFor(t *testing.T) {
+	began := time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
+	gapFrom := func(from time.Time) stale.Subject {
+		return stale.GapAt(8, stale.Window{From: from, To: from.Add(time.Hour), Horizon: 7})
+	}
+	const old = "2026-06-01 11:00:00+00"
+	for name, tc := range map[string]struct {
+		created          string
+		zone             time.Duration
+		initial, wasRead bool
+		incident         gapstate.Incident
+		gap              stale.Subject
+		excused          bool
+	}{
+		"an old row":                   {created: old, excused: true},
+		"a later row":                  {created: "2026-06-01 12:00:01+00"},
+		"no time":                      {},
+		"in an unknown zone":           {created: old, zone: absent.MaxZoneOffset},
+		"another mode":                 {created: old, initial: true},
+		"read under an earlier mode":   {created: old, wasRead: true},
+		"under its warning":            {created: old, incident: gapstate.Incident{ID: rowsIgnored, Table: "a.outbox"}},
+		"under that of further tables": {created: old, incident: gapstate.Incident{ID: rowsIgnored}},
+		"under that of another table":  {created: old, incident: gapstate.Incident{ID: rowsIgnored, Table: "b.outbox"}, excused: true},
+		"set aside at first":           {created: old, gap: stale.GapFirst},
+		"a gap from the beginning":     {created: old, gap: gapFrom(began)},
+		"a later gap":                  {created: old, gap: gapFrom(began.Add(time.Hour)), excused: true},
+	} {
+		c := &tablePass{run: &run{}, table: snapshot.Table{Schema: "a", Name: "outbox"}}
+		c.events = events{setting: snapshot.BacklogPending, mark: -1}
+		c.events.expiry = eventExpiry{zone: tc.zone, filled: &c.filled}
+		c.o.Snapshot.Never, c.member.Began.At = !tc.initial, began
+		if tc.wasRead {
+			c.events.began = began
+		}
+		if tc.gap != "" {
+			c.member.Marks = []checkpoint.StaleMark{stale.Mark{Kind: stale.Events, Subject: tc.gap}.WithText("gap")}
+		}
+		c.events.ignored = c.ignoredUntil(gapstate.State{Incidents: []gapstate.Incident{tc.incident}})
+		row := replication.Tuple{{Kind: replication.ValueText, Text: []byte(tc.created)}}
+		if got := c.origin(row, false) != rowRequired; got != tc.excused {
+			t.Errorf("%s: the row may lack its event: %t", name, got)
 		}
 	}
 }

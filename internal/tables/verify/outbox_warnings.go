@@ -76,7 +76,9 @@ func (v *run) eventWarnings(cp checkpoint.Checkpoint, state gapstate.State, name
 }
 
 // missingEvents lists the incidents that say so.
-var missingEvents = []problem.ID{gapstate.EventTopicDeleted, "kafka-not-restored", "outbox-rows-ignored"}
+var missingEvents = []problem.ID{gapstate.EventTopicDeleted, "kafka-not-restored", rowsIgnored}
+
+const rowsIgnored problem.ID = "outbox-rows-ignored"
 
 // mayChooseTopic reports whether a topic fits the entry of an outbox.
 func (v *run) mayChooseTopic(name, topic string) bool {
