@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
-	"strings"
 	"syscall"
 	"time"
 
@@ -89,8 +89,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetArgs(args)
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		// Report the unknown command rather than its flags.
-		if c == root && len(args) > 0 && !strings.HasPrefix(args[0], "-") {
-			return unknownCommand(c, args)
+		if words := c.Flags().Args(); c.HasSubCommands() && len(words) > 0 {
+			return cmp.Or(c.ValidateArgs(words), err)
 		}
 		return err
 	})
