@@ -105,9 +105,9 @@ func (r *rollout) monitoredNames(p *harness.Proc) []string {
 	return names
 }
 
-func (r *rollout) waitReadiness(p *harness.Proc, code int, text string) {
-	r.t.Helper()
-	harness.WaitFor(r.t, fmt.Sprintf("/readyz to return %d %s", code, text), longTimeout, func() (bool, error) {
+func (u *newUser) waitReadiness(p *harness.Proc, code int, text string) {
+	u.t.Helper()
+	harness.WaitFor(u.t, fmt.Sprintf("/readyz to return %d %s", code, text), longTimeout, func() (bool, error) {
 		got, body := p.Admin().Get("/readyz")
 		return got == code && strings.Contains(body, text), nil
 	})
@@ -135,10 +135,10 @@ func (r *rollout) finish(leader *harness.Proc) {
 }
 
 // waitRefusesCheckpoint waits until an instance of the release has met the checkpoint of this build, and is not ready.
-func (r *rollout) waitRefusesCheckpoint(p *harness.Proc) {
-	r.t.Helper()
-	wantLine(r.t, p.WaitLog(longTimeout, harness.Field("reason", "kafka")), harness.Text("run the release that wrote it"))
-	r.waitReadiness(p, http.StatusServiceUnavailable, "phase retrying")
+func (u *newUser) waitRefusesCheckpoint(p *harness.Proc) {
+	u.t.Helper()
+	wantLine(u.t, p.WaitLog(longTimeout, harness.Field("reason", "kafka")), harness.Text("run the release that wrote it"))
+	u.waitReadiness(p, http.StatusServiceUnavailable, "phase retrying")
 }
 
 func TestARollingUpgradeRepeatsNothing(t *testing.T) {
