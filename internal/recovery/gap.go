@@ -21,6 +21,7 @@ import (
 	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/internal/tables/verify"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // gap is what separates the topics from the server: WAL that no slot has, or commits that the server has lost.
@@ -29,6 +30,7 @@ type gap struct {
 	why        stale.Subject // of the tables' comparisons
 	unattended bool
 	keepsRows  bool // source.skip forbids the comparisons to delete keys
+	snapshots  snapshot.PlanOptions
 
 	tables       []string // to be compared
 	outboxes     []*outboxGap
@@ -54,7 +56,7 @@ func (s *session) inspectGap(ctx context.Context, mustJudge func(table string) b
 		return err
 	}
 	g, d := s.gap, s.decision
-	g.keepsRows = tablestate.KeepsRows(s.o.Router.Skip)
+	g.keepsRows, g.snapshots = tablestate.KeepsRows(s.o.Router.Skip), s.o.Snapshot
 	for _, table := range slices.Sorted(maps.Keys(s.Live.Members)) {
 		if m := s.Live.Members[table]; checkpoint.IsCaptured(m) && !m.Outbox {
 			g.tables = append(g.tables, table)
@@ -322,14 +324,31 @@ func (g *gap) steps() (lines []string) {
 		}
 		lines = append(lines, line)
 	}
-	if len(g.tables) > 0 {
+	return append(lines, g.tableSteps()...)
+}
+
+// tableSteps is the part of steps about the tables that are no outboxes.
+func (g *gap) tableSteps() (lines []string) {
+	var compared, unread []string
+	for _, name := range g.tables {
+		if schema, table, _ := strings.Cut(name, "."); g.snapshots.ReadsTable(schema, table) {
+			compared = append(compared, name)
+		} else {
+			unread = append(unread, name)
+		}
+	}
+	if len(compared) > 0 {
 		lines = append(lines, "These tables are compared with their topics, and get the rows and deletes that differ, "+
-			"instead of each change: "+wording.List(g.tables, shownTables)+
+			"instead of each change: "+wording.List(compared, shownTables)+
 			". Consumers get the current rows, and miss the states in between.")
 		if g.keepsRows {
 			lines = append(lines, "Because source.skip has delete or truncate, no delete is sent. "+
 				"A row that was deleted in the gap stays in its topic.")
 		}
+	}
+	if len(unread) > 0 {
+		lines = append(lines, "These tables are not repaired, because snapshot.mode or snapshot.exclude turns their "+
+			"snapshots off: "+wording.List(unread, shownTables)+". After the start, walrelay status prints the remedy.")
 	}
 	return lines
 }
