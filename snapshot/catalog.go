@@ -45,7 +45,7 @@ func (p Published) String() string { return p.Schema + "." + p.Name }
 func (p Published) Table(keys []string) Table {
 	key, _, whole := p.choose(keys)
 	return Table{OID: p.OID, Schema: p.Schema, Name: p.Name, Key: key, Configured: slices.Clone(keys), Whole: whole,
-		Estimate: p.Estimate}
+		Estimate: p.Estimate, Partitioned: p.Partitioned}
 }
 
 // choose returns the key that identifies rows, its index, and whether the table can only be read whole.

@@ -14,6 +14,8 @@ type Table struct {
 	OID    uint32
 	Schema string
 	Name   string
+	// Partitioned, like the name, is only where a read begins. It follows the OID if they are outdated.
+	Partitioned bool
 	// Key holds the columns that identify a row in every change, in read order. They come from the replica
 	// identity, from the primary key under FULL or NOTHING, or else from source.keys. It is nil if there are none.
 	Key []string

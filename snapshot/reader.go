@@ -253,19 +253,12 @@ func (w *reader) snapshot(o *Order, gone bool) error {
 	return w.sendFlushed(c)
 }
 
-// findSQL selects the name and kind of the table whose OID follows.
-const findSQL = `SELECT n.nspname, c.relname, c.relkind FROM pg_catalog.pg_class c
-  JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-  WHERE c.relkind IN ('r', 'p') AND c.oid = `
-
 // find looks up a table's name, which LOCK needs. Inside the transaction, this query would take the snapshot before
 // the lock.
 func (w *reader) find(oid uint32) (p tableRef, ok bool, err error) {
-	sql := findSQL + strconv.FormatUint(uint64(oid), 10)
-	if w.prepared {
-		sql = fmt.Sprintf("EXECUTE find_table(%d)", oid)
-	}
-	results, err := w.simple(sql)
+	results, err := w.simple(`SELECT n.nspname, c.relname, c.relkind FROM pg_catalog.pg_class c
+  JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+  WHERE c.relkind IN ('r', 'p') AND c.oid = ` + strconv.FormatUint(uint64(oid), 10))
 	if err != nil || len(results[0].Rows) == 0 {
 		return tableRef{}, false, err
 	}
@@ -325,10 +318,10 @@ func (w *reader) begin(o *Order, at tableRef) (*description, error) {
 	return &d, w.awaitDDL(o.Table.OID)
 }
 
-// prepareSQL prepares findSQL and both forms of describeSQL. Planning takes longer than reading a chunk, so all tables
-// share the plans.
+// prepareSQL prepares both forms of describeSQL. Planning takes longer than reading a chunk, so all tables share the
+// plans.
 func (w *reader) prepareSQL() string {
-	sql := "DEALLOCATE ALL; PREPARE find_table(pg_catalog.oid) AS " + findSQL + "$1; "
+	sql := "DEALLOCATE ALL; "
 	for _, since := range []bool{false, true} {
 		sql += "PREPARE " + describeName(since) + "(pg_catalog.oid) AS " +
 			describeSQL(replication.ServerMajor(w.conn.PgConn()), w.r.o.Publications, since, w.onReplica()) + "; "

@@ -167,6 +167,7 @@ func (r *Readers) work(ctx context.Context) {
 func (w *reader) executeWithRetry(o *Order) {
 	backoff := connect.Backoff{Initial: retryInitial, Max: retryMax}
 	defer w.setFailure(nil)
+	w.r.assumeRef(o.Table)
 	for w.ctx.Err() == nil {
 		if o.Cancelled() {
 			w.send(&Chunk{Order: o, Last: true})
@@ -279,6 +280,15 @@ func (r *Readers) cacheShape(d *description) {
 		return
 	}
 	r.shapes[oid] = d.shape.Relation
+}
+
+// assumeRef spares a table's first order the lookup of its name. reader.begin checks each name under its lock.
+func (r *Readers) assumeRef(t Table) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, known := r.refs[t.OID]; !known && t.Schema != "" && t.Name != "" {
+		r.refs[t.OID] = tableRef{t.Schema, t.Name, t.Partitioned}
+	}
 }
 
 func (r *Readers) cachedRef(oid uint32) (tableRef, bool) {

@@ -355,3 +355,15 @@ func TestListingTablesTakesLinearTimeWithAnyStatistics(t *testing.T) {
 		}
 	}
 }
+
+func TestAFirstReadFollowsItsTableToAnotherName(t *testing.T) {
+	s := mustStand(t, harness.DefaultMajor(t), `CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1);
+CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (1)`)
+	swapped, renamed := s.mustTable("public.a"), s.mustTable("public.b")
+	s.Exec(`ALTER TABLE a RENAME TO old_a; CREATE TABLE a AS SELECT 2 AS id; ALTER TABLE b RENAME TO old_b`)
+	for _, table := range []Table{swapped, renamed} {
+		if rows := s.all(&Order{Table: table}); !slices.Equal(rows, []string{"(1)"}) {
+			t.Errorf("%s has the rows %v", table, rows)
+		}
+	}
+}

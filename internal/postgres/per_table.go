@@ -68,6 +68,12 @@ func (s *Scope) End() {
 	}
 }
 
+// Resume opens an outermost scope again after its End, with the rows that it has kept.
+func (s *Scope) Resume() *Scope {
+	s.conn.PgConn().CustomData()[perTableKey] = s
+	return s
+}
+
 // TablesReadTogether returns the sorted OIDs that are being read together on conn.
 func TablesReadTogether(conn *pgx.Conn) (tables []uint32) {
 	for s := scopeOf(conn); s != nil; s = s.outer {

@@ -123,3 +123,36 @@ INSERT INTO @.outbox (payload) VALUES ('{}');`
 		}
 	}
 }
+
+// What a reader does under a table's lock runs for each table. Nothing else may.
+func TestOnlyTheReadOfEachTableGrowsInVerify(t *testing.T) {
+	t.Parallel()
+	const tenant = `CREATE SCHEMA @; CREATE TABLE @.users (id int PRIMARY KEY); INSERT INTO @.users VALUES (1);
+CREATE TABLE @.parts (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE @.part PARTITION OF @.parts DEFAULT;
+CREATE TABLE @.outbox (id serial PRIMARY KEY, payload text, created_at timestamptz, published_at timestamptz);`
+	const few, many = 3, 15
+	s := &eventShop{World: harness.Restricted(t, harness.Dedicated(), harness.Setting("log_statement", "all")), t: t}
+	s.config = s.Config("  tables: ['t_*.users', 't_*.parts']\ntopics: {partitions: 1}\n" +
+		"outbox: [{table: 't_*.outbox', after: mark, published: {column: published_at}, topic: '{prefix}.events'}]")
+	ofTheRead := regexp.MustCompile(`"users"|"parts"|^COMMIT$`)
+	measure := func(from, to int) (counts map[string]int) {
+		for i := from; i <= to; i++ {
+			s.SQL(inSchema(fmt.Sprint("t_", i), tenant))
+		}
+		s.SetUp(s.config)
+		s.command(0, "run --until-caught-up")
+		before := len(s.PG.Server.Log())
+		s.command(0, "verify --jobs 1")
+		return countStatements(s.PG.Server.Log()[before:])
+	}
+	small, large := measure(1, few), measure(few+1, many)
+	if len(large) == 0 {
+		t.Fatal("the server has logged no statement")
+	}
+	// How often verify looks at the slot depends on the time, but one query for each tenant would show.
+	for statement, n := range large {
+		if n >= small[statement]+many-few && !ofTheRead.MatchString(statement) {
+			t.Errorf("verify runs this %d times, and then %d times: %s", small[statement], n, statement)
+		}
+	}
+}

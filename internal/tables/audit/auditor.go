@@ -66,6 +66,8 @@ type Host interface {
 const (
 	// Small tables share a job, because they can share its connections and its wait for the stream.
 	batchTables, smallTable = 100, 20_000
+	// leastRows is what any table counts as in a job, whose tables share the memory for their differences.
+	leastRows = 1000
 	// splitAfter is how long a comparison must have run for a restart to continue with half as many keys.
 	splitAfter = time.Minute
 	// storeInterval is how old the stored time of an equal table may get.
@@ -305,7 +307,8 @@ func (a *Auditor) dueTables(l lane) (due []*table) {
 		}
 	}
 	slices.SortFunc(due, a.compareTurns)
-	return Batch(due, func(t *table) int64 { return t.def.Estimate })
+	due = Batch(due, func(t *table) int64 { return t.def.Estimate })
+	return due[:min(len(due), batchTables)] // a paced job takes long, and a restart loses its results
 }
 
 func (a *Auditor) pendingKeys() (n int) {

@@ -129,3 +129,11 @@ func TestARequestEndsTheRestOfALongTopicButADroppedPartitionDoesNot(t *testing.T
 	b.Request(b.Tables()[0])
 	b.expectAfterRestart(0, true)
 }
+
+func TestTheRowsOfItsTablesLimitAJob(t *testing.T) {
+	for rows, want := range map[int64]int{-1: 2000, 1: 2000, smallTable - 1: batchTables, smallTable: 1} {
+		if got := Batch(slices.Repeat([]int64{rows}, 5000), func(n int64) int64 { return n }); len(got) != want {
+			t.Errorf("a job takes %d tables of %d rows, want %d", len(got), rows, want)
+		}
+	}
+}

@@ -42,12 +42,19 @@ type Searched struct {
 	Unproven int64
 }
 
-// Batch returns the first of the due tables that can share a job: one large table, or several small ones.
+// Batch returns the first of the due tables that can share a job: one large table, or several small ones. Each job
+// reads the catalog of all tables, so it takes as many as have the rows of batchTables small tables.
 func Batch[T any](due []T, estimate func(T) int64) []T {
 	large := func(t T) bool { return estimate(t) >= smallTable }
 	if len(due) > 0 && large(due[0]) {
 		return due[:1]
 	}
 	due = slices.DeleteFunc(due, large)
-	return due[:min(len(due), batchTables)]
+	var rows int64
+	for i, t := range due {
+		if rows += max(estimate(t), leastRows); rows > batchTables*smallTable {
+			return due[:i]
+		}
+	}
+	return due
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -149,14 +150,15 @@ func (cw *CatalogWatcher) checkWaits(
 	if err != nil {
 		return nil, nil, err
 	}
+	// The bound must not be read earlier: the Merger remembers a table's changes only once the table waits.
+	runningBound := sync.OnceValues(func() (checkpoint.XID, error) { return db.RunningBound(ctx) })
 	for _, w := range waits.all {
 		_, listed := slices.BinarySearch(cw.listedOIDs, w.OID)
 		switch bound, known := cw.bounds[w]; {
 		case !known && cw.renewer.forAttached && !listed && !cw.partitions.IsRoot(w.OID):
 			// Only a catalog poll shows whether it is partitioned, and so needs a new walsender.
 		case !known:
-			// The bound must not be read earlier: the Merger remembers a table's changes only once the table waits.
-			if bound, err = db.RunningBound(ctx); err != nil {
+			if bound, err = runningBound(); err != nil {
 				return nil, nil, err
 			}
 			cw.bounds[w], cw.newWait = bound, true

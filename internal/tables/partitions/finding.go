@@ -30,18 +30,23 @@ func (c Change) Findings(rootTruncated bool) (read, lost, suspects []string) {
 	return read, lost, suspects
 }
 
-// Pending reports whether a table has gained or lost rows with a partition, and the connector has yet to act on that.
-func Pending(ctx context.Context, db Catalog, t snapshot.Table, cp checkpoint.Checkpoint) (bool, error) {
-	stored, partitioned := cp.Trees[t.OID]
-	if !partitioned {
+// Pending reports whether one of some tables has gained or lost rows with a partition, and the connector has yet to act
+// on that.
+func Pending(ctx context.Context, db Catalog, tables []snapshot.Table, cp checkpoint.Checkpoint) (bool, error) {
+	w, keepsRows := NewWatcher(), map[uint32]bool{}
+	var roots []snapshot.Table
+	for _, t := range tables {
+		if stored, partitioned := cp.Trees[t.OID]; partitioned {
+			w.known[t.OID], keepsRows[t.OID], roots = stored, !t.Outbox, append(roots, t)
+		}
+	}
+	if len(roots) == 0 {
 		return false, nil
 	}
-	w := NewWatcher()
-	w.known[t.OID] = stored
 	w.seen.list.Store(new(storedLeaves(cp.Bindings)))
-	changes, err := w.Poll(ctx, db, []snapshot.Table{t})
+	changes, err := w.Poll(ctx, db, roots)
 	for _, c := range changes {
-		loses := c.Root == t.OID && !t.Outbox && len(c.lost)+len(c.files)+len(c.vanished) > 0
+		loses := keepsRows[c.Root] && len(c.lost)+len(c.files)+len(c.vanished) > 0
 		if loses || c.AttachesRows() {
 			return true, nil
 		}

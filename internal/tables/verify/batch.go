@@ -86,6 +86,7 @@ func (v *run) beginPass(j *job) *tablePass {
 	j.passes++
 	j.next.final = j.passes >= maxPasses
 	j.current, j.err = v.newPass(j.table, j.next), nil
+	j.current.unbounded = j.passes == 1 && !j.alone && !v.o.Format.Bare
 	j.current.logStart()
 	return j.current
 }

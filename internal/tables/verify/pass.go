@@ -20,8 +20,10 @@ type pass struct {
 	digests bool
 	only    *keySet // the remaining keys; nil: all
 	final   bool    // report uncertain keys instead of deferring them
-	// settled means that the table was published as in the checkpoint when the run began; see markSettled.
+	// settled means that the catalog was as in the checkpoint when the run began; see markSettled.
 	settled bool
+	// unbounded means that the pass takes no visibilityBound, and is repeated if a record needs one.
+	unbounded bool
 	// shape identifies the table's columns, which the key hashes depend on.
 	shape string
 	// eventTopics holds the topics of the outbox rows seen so far.

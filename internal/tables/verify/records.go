@@ -50,7 +50,7 @@ type records struct {
 	spelled     [2][]byte
 	change      change
 	hashed      [2][digestSize]byte
-	restarted   bool // a snapshot started concurrently, or the visibility of a truncate is uncertain
+	restarted   bool // a snapshot started concurrently, or this pass cannot tell whether a record counts
 }
 
 // partitionState tracks the last record and the highest position read from a partition.
@@ -223,6 +223,8 @@ func (s *records) sees(r *kgo.Record, e *fold.Envelope, last *partitionState) (s
 	switch {
 	case s.fromLostHistory(r, e):
 		s.report.lostHistory = true
+		mayStillRun := s.unbounded && c.order.commit < s.lsn
+		s.restarted = s.restarted || mayStillRun
 		return true, false
 	case e.HasXID:
 		return s.snapshot.Sees(e.XID), false

@@ -57,15 +57,7 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 		return true, nil
 	case !known: // new, unless it is set aside or the connector has another configuration
 		return !scheduled && time.Since(c.began) < returnTimeout, nil
-	}
-	if pending, err := c.columnsPending(ctx, old); err != nil || pending {
-		return pending, err
-	}
-	catalog := partitions.NewCatalog(c.conn, c.names, cp.LastPoll.At)
-	if pending, err := partitions.Pending(ctx, catalog, c.table, cp); err != nil || pending {
-		return pending, err
-	}
-	if c.settled {
+	case c.settled:
 		return false, nil
 	}
 	if settled, err := c.areSettled(ctx, cp, []snapshot.Table{c.table}); err != nil || settled {
@@ -78,6 +70,13 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 
 // areSettled reports whether a catalog poll of the connector would find nothing to do for some tables.
 func (v *run) areSettled(ctx context.Context, cp checkpoint.Checkpoint, tables []snapshot.Table) (bool, error) {
+	if pending, err := v.columnsPending(ctx, cp, tables); err != nil || pending {
+		return false, err
+	}
+	catalog := partitions.NewCatalog(v.conn, v.names, cp.LastPoll.At)
+	if pending, err := partitions.Pending(ctx, catalog, tables, cp); err != nil || pending {
+		return false, err
+	}
 	members := map[string]checkpoint.Member{}
 	for _, t := range tables {
 		if m, known := cp.Members[t.String()]; known {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -62,8 +64,9 @@ type tablePass struct {
 
 	// These are set for a pass that shares its topics with others; see together.go.
 	await      func(*topicRead)
-	companions int // in its batch
-	common     int // records of the keys that commonEvents has deferred
+	companions int  // in its batch
+	common     int  // records of the keys that commonEvents has deferred
+	searches   bool // a later pass may look for its events in other topics
 }
 
 func (c *tablePass) kind() string {
@@ -137,7 +140,7 @@ func (c *tablePass) prepareRead(ctx context.Context, cp checkpoint.Checkpoint) (
 	if c.first() {
 		c.sample = sample{n: c.o.Sample}
 	}
-	if !c.table.Outbox {
+	if !c.table.Outbox && !c.unbounded {
 		c.before.lsn, c.before.running, err = c.Database.Running(ctx)
 		return err
 	}
@@ -234,7 +237,7 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 		if c.digests {
 			k.compareKey = c.events.compareDigests
 		}
-		return c.events.open(ctx, c)
+		return c.openOutbox(ctx)
 	}
 	k.expected = causedBySkip(c.o.Router.Skip)
 	c.keyless = !c.form.Keyed()
@@ -267,6 +270,22 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 	c.spelling.values(k.placeholders)
 	k.ignored = c.form.Ignored()
 	return nil
+}
+
+// openOutbox reads the catalog once for the first passes of all outboxes. That may precede their snapshots, because a
+// later pass judges each missing event again. The evidence about a gap must show every rewrite before the snapshot. The
+// scope must not span RowForm either, which decides what is hidden.
+func (c *tablePass) openOutbox(ctx context.Context) error {
+	if c.settled && c.events.expiry.gap.Horizon == 0 {
+		if c.outboxes == nil {
+			isTable := func(t snapshot.Table) bool { return !t.Outbox }
+			c.outboxes = postgres.ReadTogether(c.conn, snapshot.OIDs(slices.DeleteFunc(slices.Clone(c.Tables), isTable)))
+		}
+		defer c.outboxes.Resume().End()
+	}
+	err := c.events.open(ctx, c)
+	c.searches = len(c.events.moved.topics) > 1
+	return err
 }
 
 func (c *tablePass) format() Format { return c.o.Format }

@@ -70,12 +70,12 @@ func (v *run) workTogether(ctx context.Context, waiting []*job, done func(*job))
 // batchSize returns how many of the jobs can have a pass together. For the first pass, that is all of them. A later one
 // spills whole records, and several jobs may need the same ones.
 func (v *run) batchSize(jobs []*job) int {
-	later, weight := 0, 0
+	weight := 0
 	for i, j := range jobs {
 		if !j.next.digests {
-			later, weight = later+1, weight+j.weight
+			weight += j.weight
 		}
-		if isFull := later > batchTables || weight > v.maxDeferred(); isFull && i > 0 {
+		if weight > v.maxDeferred() && i > 0 {
 			return i
 		}
 	}
@@ -87,7 +87,11 @@ func (c *tablePass) nextWeight(next pass) int {
 	if next.first() {
 		return c.maxDeferred()
 	}
-	return len(next.only.keys) + c.common
+	weight := len(next.only.keys) + c.common
+	if c.searches { // an absent.Search takes a megabyte, however few events it has
+		return max(weight, c.maxDeferred()/batchTables)
+	}
+	return weight
 }
 
 // readTables starts a pass for each job, and reads its table. The passes share the memory of one. Later passes report

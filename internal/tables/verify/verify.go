@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka/fold"
 	"github.com/walrelay/walrelay/internal/outbox/ownership"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/audit"
 	"github.com/walrelay/walrelay/internal/tables/membership"
 	"github.com/walrelay/walrelay/replication"
@@ -67,12 +68,13 @@ const (
 // run is the state of one worker of a call to Run.
 type run struct {
 	Servers
-	lineage *lineage.Tracker
-	columns lookup.Columns
-	o       Options
-	conn    *replication.Conn
-	names   []string // publications
-	readers Readers  // nil until a table is read
+	lineage  *lineage.Tracker
+	columns  lookup.Columns
+	o        Options
+	conn     *replication.Conn
+	names    []string        // publications
+	readers  Readers         // nil until a table is read
+	outboxes *postgres.Scope // see openOutbox
 
 	known *checkpoint.Checkpoint // see checkpoint
 	since sinceKnown

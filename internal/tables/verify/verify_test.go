@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"hash/maphash"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -494,4 +495,47 @@ func FuzzChange(f *testing.F) {
 			t.Errorf("%+v became %+v", want, got)
 		}
 	})
+}
+
+func TestAPassWithoutABoundIsRepeatedIfATransactionMayBeLostOrRunning(t *testing.T) {
+	for name, c := range map[string]struct {
+		position string
+		xid      int
+		repeats  bool
+	}{
+		"visible":              {"10-0", 50, false},
+		"not visible":          {"10-0", 150, true},
+		"after the end of WAL": {"2000-0", 300, false},
+	} {
+		l := onlyLook()
+		l.unbounded = true
+		b := newBed(t, 1<<20, l)
+		b.s.before = visibilityBound{}
+		b.record(c.position, "1", value("c", `{"id":1}`, c.xid))
+		if b.s.restarted != c.repeats {
+			t.Errorf("%s: the pass is repeated: %t", name, b.s.restarted)
+		}
+	}
+}
+
+func TestOnlyMemoryLimitsTheRechecksThatShareARead(t *testing.T) {
+	v := &run{o: Options{Memory: DefaultMemory}}
+	for name, c := range map[string]struct {
+		keys     int
+		searches bool
+		want     int
+	}{
+		"few keys":     {1, false, 500},
+		"many keys":    {v.maxDeferred() / 4, false, 4},
+		"other topics": {1, true, batchTables},
+	} {
+		j := &job{next: pass{only: newKeySet(c.keys)}}
+		for key := range c.keys {
+			j.next.only.add(uint64(key), true)
+		}
+		j.weight = (&tablePass{run: v, searches: c.searches}).nextWeight(j.next)
+		if got := v.batchSize(slices.Repeat([]*job{j}, 500)); got != c.want {
+			t.Errorf("%s: %d tables share a read, want %d", name, got, c.want)
+		}
+	}
 }
