@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -53,6 +54,16 @@ func TestATableThatIsNotReadDoesNotWaitForCompaction(t *testing.T) {
 	b.stop(p)
 }
 
+// wantNotCaughtUp requires that --until-caught-up fails, because a table's topic gets no rows.
+func (b *membersFixture) wantNotCaughtUp(table string) {
+	b.t.Helper()
+	p := b.start("--until-caught-up")
+	code := p.Wait(longTimeout)
+	if want := "walrelay: the empty topic " + b.topic(table); code != 4 || !strings.Contains(p.Stderr(), want) {
+		b.t.Errorf("exit code %d, want 4 and %q", code, want)
+	}
+}
+
 //test:real-kafka
 func TestOnlyTheTableOfANewUncompactedTopicWaits(t *testing.T) {
 	t.Parallel()
@@ -77,6 +88,7 @@ func TestOnlyTheTableOfANewUncompactedTopicWaits(t *testing.T) {
 	}
 
 	b.stop(p)
+	b.wantNotCaughtUp("late")
 	p = b.stream()
 	for _, table := range waiting {
 		aside := b.waitAside(p, "public."+table, "cleanup.policy=delete")
@@ -101,6 +113,7 @@ func TestTheStreamWaitsForAnUncompactedTopicThatReplacesADeletedOne(t *testing.T
 	_, err := admin.DeleteTopic(t.Context(), b.topic("replaced"))
 	failOn(t, err)
 	b.kafka.CreateTopic(t, b.topic("replaced"), 1)
+	b.wantNotCaughtUp("replaced")
 	b.pg.Exec(`DELETE FROM replaced WHERE id = 1`)
 	p := b.start()
 	p.WaitLog(longTimeout, harness.Text(survey.ErrHeld.Error()), mentions("public.replaced"))

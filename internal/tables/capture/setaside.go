@@ -115,8 +115,11 @@ func (g *Coordinator) RecordIfDropped(c *replication.Change, b *router.Batch) {
 }
 
 // RefuseDropped returns a refusal if a selected table lacks changes that were dropped, or an outbox lacks events. So it
-// does if a rename has stopped a table.
+// does if a rename has stopped a table, or if a table's rows wait for the compaction of its topic.
 func (g *Coordinator) RefuseDropped() error {
+	if err := g.o.State.SetAside.RefuseUncompacted(); err != nil {
+		return err
+	}
 	if g.o.Lineage != nil {
 		for _, t := range g.o.Lineage.StoppedByRename() {
 			if p := survey.RenameProblem(t); !t.FormerOutbox { // survey.VerifyOutboxNames judges an outbox

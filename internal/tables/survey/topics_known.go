@@ -2,6 +2,8 @@ package survey
 
 import (
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -86,6 +88,21 @@ func (v *Result) refuseUncompacted(found []SetAside) error {
 	if !v.isFirstStart() {
 		return nil
 	}
+	return joinUncompacted(found)
+}
+
+// RefuseUncompacted returns the refusals of the empty topics that get no rows until they are compacted.
+func (r *SetAsideList) RefuseUncompacted() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	found := r.listLocked()
+	for _, oid := range slices.Sorted(maps.Keys(r.blocked)) {
+		found = append(found, r.blocked[oid])
+	}
+	return joinUncompacted(found)
+}
+
+func joinUncompacted(found []SetAside) error {
 	var refusals []error
 	seen := map[string]bool{} // tables can share a topic
 	for _, a := range found {
