@@ -6,7 +6,25 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/postgres"
+	"github.com/walrelay/walrelay/replication"
 )
+
+// readFiltered reads under the table's conditions. An entry of source.rows only repeats the published filter, which
+// follows the rename of a column. So if the entry stops fitting, the read is repeated without it, as the stream
+// continues without it. The entry applies again as soon as the table has no published filter.
+func (w *reader) readFiltered(o *Order, d *description) error {
+	repeatsFilter := !o.Table.Outbox && o.Table.Where != "" && d.filter != ""
+	if repeatsFilter && w.outdated[o.Table.OID] == o.Table.Where {
+		return w.read(o, d)
+	}
+	d.where = o.Table.Where
+	err := w.read(o, d)
+	if repeatsFilter && replication.HasCode(err, replication.CodeUndefinedColumn) {
+		w.outdated[o.Table.OID] = o.Table.Where
+		return errMoved
+	}
+	return err
+}
 
 // checkCondition has the server parse Order.Where, and fails unless it is a single condition. That of a request comes
 // from the checkpoint topic, so no command need have seen it. Reads use the simple protocol, in which a condition could

@@ -41,7 +41,7 @@ func (w *reader) choosesPages(o *Order, d *description) (bool, error) {
 		return false, nil
 	}
 	// A condition that qualifies a column with the root's schema does not work on a partition.
-	conditions := o.Where + o.Table.Where
+	conditions := o.Where + d.where
 	if o.order == "" || d.shape.Whole || len(d.keys) == 0 || !d.updates || d.table.Partitioned &&
 		strings.Contains(strings.ToLower(conditions), strings.ToLower(d.table.Schema)) {
 		return false, nil
@@ -106,7 +106,7 @@ SELECT pg_catalog.json_build_object('leaf', oid::int8, 'file', CASE WHEN logged 
 // another scan in the middle. With a condition, the planner may use an index instead.
 func (d *description) placesSQL(o *Order, r checkpoint.PageRange, limit int) string {
 	tail := ""
-	if d.filter+o.Table.Where+o.Where != "" {
+	if d.filter+d.where+o.Where != "" {
 		tail = " ORDER BY ctid"
 	}
 	if limit > 0 {

@@ -53,7 +53,7 @@ func (w *reader) copyKeys(c *Chunk, d *description, f *keyFile) (err error) {
 	for limit := max(1, o.Rows); ; limit *= 2 {
 		before := f.count
 		sql := "SELECT " + listOf(d.keys, keyColumn.quoted) + " FROM " + d.from() +
-			where(d.inRange(f.last, o.To), d.filter, o.Table.Where, o.Where) + orderBy(d.keys)
+			where(d.inRange(f.last, o.To), d.filter, d.where, o.Where) + orderBy(d.keys)
 		if err := w.query(sql+" LIMIT "+strconv.Itoa(limit), s); err != nil {
 			return err
 		}

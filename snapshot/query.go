@@ -153,7 +153,7 @@ func (d *description) selectSQL(o *Order, condition, tail string) string {
 		}
 	}
 	return "SELECT " + strings.Join(list, ", ") + " FROM " + from +
-		where(condition, d.filter, o.Table.Where, o.Where) + tail
+		where(condition, d.filter, d.where, o.Where) + tail
 }
 
 // inRange returns the condition for the keys in (after, to]. Each bound may be nil.
@@ -202,5 +202,5 @@ func (d *description) splitsSQL(o *Order, percent float64) string {
  WHERE "walrelay of" >= %d AND "walrelay n" < "walrelay of"
    AND "walrelay n" * %d / "walrelay of" > ("walrelay n" - 1) * %d / "walrelay of" ORDER BY "walrelay n"`,
 		list, list, strings.TrimSpace(orderBy(d.keys)), d.table.ref().from(), strconv.FormatFloat(percent, 'f', 8, 64),
-		where(d.filter, o.Table.Where, o.Where), o.Pieces*minSample, o.Pieces, o.Pieces)
+		where(d.filter, d.where, o.Where), o.Pieces*minSample, o.Pieces, o.Pieces)
 }

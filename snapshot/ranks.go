@@ -32,7 +32,7 @@ func (w *reader) readRanks(c *Chunk, d *description) error {
 	}
 	results, err := w.simple(fmt.Sprintf(
 		"SELECT hash FROM (SELECT %s AS hash, xmin, cmin, ctid FROM %s%s LIMIT %d) r ORDER BY %s",
-		hashSQL(listOf(d.keys, keyColumn.quoted)), d.from(), where(d.filter, o.Table.Where, o.Where), maxRanked+1,
+		hashSQL(listOf(d.keys, keyColumn.quoted)), d.from(), where(d.filter, d.where, o.Where), maxRanked+1,
 		catalogsql.WriteOrder))
 	if err != nil {
 		return w.classify(err, o, d.table.ref(), true)

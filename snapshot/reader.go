@@ -56,6 +56,8 @@ type reader struct {
 	lastSync   time.Time
 	// prepared means that the statements of prepareSQL exist on conn.
 	prepared bool
+	// outdated has, by OID, the entries of source.rows that no longer fit their tables; see readFiltered.
+	outdated map[uint32]string
 }
 
 // fatalError is an error that a retry cannot fix.
@@ -224,6 +226,10 @@ func (w *reader) execute(o *Order) error {
 	}
 	d.unbroken = !o.Since.IsZero() && !d.compressed && unbroken(d.history, o.Since, d.snapshot.Xmax)
 	d.xmin = o.Xmin && (o.Since.IsZero() || d.unbroken)
+	return w.readFiltered(o, d)
+}
+
+func (w *reader) read(o *Order, d *description) error {
 	switch o.Kind {
 	case OrderPlan:
 		return w.plan(o, d)

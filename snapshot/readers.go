@@ -144,7 +144,7 @@ func (r *Readers) Close() {
 // work runs one reader.
 func (r *Readers) work(ctx context.Context) {
 	defer r.wg.Done()
-	w := &reader{r: r, ctx: ctx}
+	w := &reader{r: r, ctx: ctx, outdated: map[uint32]string{}}
 	defer w.disconnect()
 	idle := time.NewTimer(idleConnection)
 	defer idle.Stop()

@@ -27,6 +27,7 @@ type description struct {
 	table  Published
 	shape  Shape
 	filter string      // the publications' row filter; empty: none
+	where  string      // Table.Where, unless it is outdated
 	keys   []keyColumn // of shape.Key
 	// history lists the transactions that wrote the catalog rows of the table and its publications, if requested.
 	history   string

@@ -145,7 +145,7 @@ func (s *Surveyor) keepFilter(
 func (v *Result) filterWarnings() (warnings []string) {
 	for _, table := range slices.Sorted(maps.Keys(v.keptFilters)) {
 		warnings = append(warnings, fmt.Sprintf("the entry for %s in source.rows no longer fits its columns; "+
-			"its published row filter stays in effect; before the table is read again, write it as %s",
+			"its published row filter stays in effect; write it as %s",
 			table, v.keptFilters[table]))
 	}
 	return warnings
