@@ -10,7 +10,7 @@ import (
 
 // version is the release's number. It stands in the source, so that every build knows it, also one without git. It
 // equals the first section of CHANGELOG.md. A packager may override it: -ldflags "-X main.version=v1.2.3".
-var version = "v0.11.0"
+var version = "v0.12.0"
 
 func newVersionCommand() *cobra.Command {
 	return &cobra.Command{
