@@ -48,6 +48,7 @@ type outboxGap struct {
 	selection unsent.Selection
 	lost      []string // what no repair brings back
 	undone    string   // the same for the events of lost commits
+	hasLeft   bool     // see leftOutboxes
 }
 
 // inspectGap completes s.gap, and changes nothing. mustJudge reports whether a missing right for an outbox is refused.
@@ -80,6 +81,19 @@ func (s *session) inspectGap(ctx context.Context, mustJudge func(table string) b
 
 // outboxes lists the outbox tables that may have events in the gap.
 func (s *session) outboxes() []string { return append(advise.Outboxes(s.Live), s.newOutboxes...) }
+
+// leftOutboxes lists the outbox tables whose member has left, although the file has an entry for them. The connector
+// reads their pending rows itself, from before this gap on. But it counts on the stream to bring the delivered ones
+// again, so after a lost slot those must be marked.
+func (s *session) leftOutboxes() (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(s.Live.Members)) {
+		m := s.Live.Members[name]
+		if s.gap.skipsWAL && m.Outbox && checkpoint.HasLeft(m) && glob.Any(s.o.Publications.Outbox, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
 
 // followRenames gives the outboxes that were renamed in the gap their present names, if the file has those. It must be
 // repeated after the checkpoint is loaded again.
@@ -137,7 +151,7 @@ func (s *session) findNewOutboxes(selected []replication.Table) {
 }
 
 func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table string) bool) (err error) {
-	g, d, names := s.gap, s.decision, s.outboxes()
+	g, d, names := s.gap, s.decision, append(s.outboxes(), s.leftOutboxes()...)
 	if len(names) == 0 && !d.LostCommits {
 		return nil
 	}
@@ -161,7 +175,7 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 			return err
 		}
 	}
-	if err := s.readOutboxes(ctx, o, noFinder, mustJudge); err != nil {
+	if err := s.readOutboxes(ctx, names, o, noFinder, mustJudge); err != nil {
 		return err
 	}
 	if err := g.searches.Judge(ctx); err != nil {
@@ -182,8 +196,10 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 }
 
 // readOutboxes fills gap.searches and gap.outboxes. noFinder is why o has no Finder.
-func (s *session) readOutboxes(ctx context.Context, o unsent.Options, noFinder error, mustJudge func(table string) bool) error {
-	g, names := s.gap, s.outboxes()
+func (s *session) readOutboxes(
+	ctx context.Context, names []string, o unsent.Options, noFinder error, mustJudge func(table string) bool,
+) error {
+	g := s.gap
 	g.searches = unsent.NewGroup(o, len(names))
 	if noFinder == nil {
 		end, err := o.Finder.Together(ctx, names)
@@ -193,20 +209,21 @@ func (s *session) readOutboxes(ctx context.Context, o unsent.Options, noFinder e
 		defer end()
 	}
 	for _, name := range names {
-		found, err := &outboxGap{name: name}, noFinder
+		found, err := &outboxGap{name: name, hasLeft: checkpoint.HasLeft(s.Live.Members[name])}, noFinder
 		if err == nil {
 			s.o.Logger.Info().Str("table", name).Msg("comparing the outbox with its topics")
 			found.search, err = g.searches.Add(ctx, name)
 		}
 		if err == nil && found.search == nil { // a mark would end with its member
-			if g.skipsWAL {
+			if g.skipsWAL && !found.hasLeft {
 				g.general = append(g.general, fmt.Sprintf("the events that outbox %s got %s are not sent, because it "+
 					"no longer exists, or the file has no entry for it", name, s.period()))
 			}
 			continue
 		}
 		g.outboxes = append(g.outboxes, found)
-		if lacksRight := checkpoint.IsRefusal(err) || kafka.TopicDenied(err); lacksRight && !mustJudge(name) {
+		isRequired := !found.hasLeft && mustJudge(name)
+		if lacksRight := checkpoint.IsRefusal(err) || kafka.TopicDenied(err); lacksRight && !isRequired {
 			found.selection.Obstacle = err.Error()
 		} else if err != nil {
 			return err
@@ -216,7 +233,7 @@ func (s *session) readOutboxes(ctx context.Context, o unsent.Options, noFinder e
 }
 
 func (s *session) inspectOutbox(ctx context.Context, found *outboxGap) error {
-	if found.search == nil {
+	if found.search == nil || found.hasLeft {
 		return nil
 	}
 	ids, err := found.search.RepeatedIDs(ctx)
@@ -247,7 +264,7 @@ func (g *gap) addNewRows(ctx context.Context) (err error) {
 		return err
 	}
 	for _, o := range g.outboxes {
-		if o.search == nil {
+		if o.search == nil || o.hasLeft {
 			continue
 		}
 		if o.selection, err = o.search.Select(); err != nil {
@@ -277,7 +294,7 @@ func (o *outboxGap) doubt() (text, command string) {
 		}
 		return fmt.Sprintf("the rows of outbox %s are not sent, and newer events will overtake them: %s",
 			o.name, o.selection.Obstacle), command
-	case o.search.Unjudged == 0:
+	case o.hasLeft, o.search.Unjudged == 0:
 		return "", ""
 	}
 	text = fmt.Sprintf("%d rows of outbox %s are not sent, because nothing shows whether their events are missing, have "+
@@ -301,6 +318,11 @@ func (o *outboxGap) doubtLine() string {
 func (g *gap) steps() (lines []string) {
 	for _, o := range g.outboxes {
 		if !g.skipsWAL || o.selection.Obstacle != "" {
+			continue
+		}
+		if o.hasLeft {
+			lines = append(lines, fmt.Sprintf("Outbox %s was not published for a while, so the start looks for its missed "+
+				"events; %d pending rows are delivered already.", o.name, len(o.search.Delivered)))
 			continue
 		}
 		line := fmt.Sprintf("Outbox %s begins again: %d rows are sent before newer events", o.name, o.search.Send)

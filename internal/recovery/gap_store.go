@@ -30,7 +30,7 @@ func (s *session) storeGap(ctx context.Context, cp *checkpoint.Checkpoint, m mov
 		if o.search != nil && slices.Contains(beganEmpty, s.Live.Members[o.name].OID) {
 			state.BeganEmpty = append(state.BeganEmpty, o.search.Table.OID)
 		}
-		if g.skipsWAL && o.search != nil {
+		if g.skipsWAL && o.search != nil && !o.hasLeft {
 			s.beginAgain(cp, o)
 		}
 		if o.search != nil && o.search.WasUpdated { // so that verify --repair goes by no xmin either

@@ -54,6 +54,9 @@ func (g *gap) refuseUnattended() error {
 		return needsPerson(losses[0])
 	}
 	for _, o := range g.outboxes {
+		if o.hasLeft { // the recovery sends none of its rows
+			continue
+		}
 		if n := o.search.Likely; n > 0 {
 			return needsPerson(fmt.Sprintf("%d rows of outbox %s are likely to lack their events, but that is not proved", n, o.name))
 		}

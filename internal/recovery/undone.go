@@ -22,8 +22,16 @@ func (s *session) listUndone(ctx context.Context, noFinder error) error {
 	if err != nil {
 		return err
 	}
+	for _, found := range g.outboxes {
+		if found.hasLeft && found.search != nil { // its member may not outlast the recovery, so it gets no warning
+			others = append(others, found.search.Undone()...)
+		}
+	}
 	g.undoneEvents = others
 	for _, found := range g.outboxes {
+		if found.hasLeft {
+			continue
+		}
 		var own []unsent.UndoneEvent
 		if found.search != nil {
 			own = found.search.Undone()

@@ -107,3 +107,54 @@ func TestABacklogThatIsInterruptedByAGapIsSent(t *testing.T) {
 	b.markEvents()
 	b.wantEvents(b.stream(), "a b c")
 }
+
+// The read of the first gap waits for a transaction. Meanwhile c is delivered, and the slot is lost before its mark.
+func TestALostSlotBeforeTheReadOfMissedEventsLosesAndRepeatsNone(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		seen, aged bool
+		want       string
+	}{
+		"a poll has seen the outbox leave": {seen: true, want: "a b c d"},
+		"the same, on an aged topic":       {seen: true, aged: true, want: "b c d"},
+		"no poll has seen it":              {want: "a b c d"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newMembersFixture(t, gapOutbox+`CREATE TABLE t (id int PRIMARY KEY);
+				ALTER TABLE ev ADD CONSTRAINT stuck CHECK (published_at IS NULL OR aggregate_id <> 'c')`)
+			b.allowDeadEvents()
+			b.set("source.tables", []string{"public.t"})
+			b.markEvents()
+			p, topic := b.stream(), b.name+".events"
+			b.streamEvent("a")
+			b.waitTable(p, "public.ev", allRows)
+			b.stop(p)
+			if tt.aged {
+				b.expire(topic)
+			}
+			if tt.seen {
+				b.set("outbox", []yamlMap{})
+				b.untilCaughtUp()
+				b.pg.Exec(gapEvent("b"))
+				b.markEvents()
+			} else {
+				b.pg.Exec(b.unpublished(gapEvent("b")))
+			}
+			long := b.session()
+			b.exec(long, "BEGIN; SELECT txid_current()")
+			p = b.streamUnsettled(readWaitsForTxn)
+			p.WaitLog(snapshotTimeout, harness.Message(logmsg.OutboxRecovery))
+			delivered := len(b.kafka.Committed(t, topic))
+			b.pg.Exec(gapEvent("c"))
+			b.kafka.WaitCommitted(t, topic, delivered+1)
+			p.Kill()
+			b.exec(long, "COMMIT")
+			b.pg.CleanupSlots()
+			b.pg.Exec("ALTER TABLE ev DROP CONSTRAINT stuck;" + gapEvent("d"))
+
+			b.expectExit(harness.Start(t, b.config, "recover", "--yes"), 0)
+			b.wantEvents(b.stream(), tt.want)
+		})
+	}
+}
