@@ -54,6 +54,15 @@ func (w *world) gap(t *table) {
 	w.needsRead(t)
 }
 
+// waitedAsCopy records the gap of a table that waits for a decision. A new one has waited since its creation, but the
+// status shows that only after a catalog poll. The stream may have passed its first rows by then.
+func (w *world) waitedAsCopy(t *table) {
+	if t.created != 0 && t.created < w.delivered {
+		t.Allowances = append(t.Allowances, oracle.Allowance{Limit: oracle.Gap, From: t.created, To: w.delivered})
+	}
+	w.gap(t)
+}
+
 // losesName records a gap. If the table is a copy whose swap is not delivered yet, nothing shows any more that it took a
 // captured table's name. The rows that filled it may then reach the topic of its first name.
 func (w *world) losesName(t *table) {
@@ -130,6 +139,7 @@ func (w *world) closeAllowances() (busy []string) {
 			busy = append(busy, t.Name)
 			continue
 		}
+		t.created = 0
 		if w.approveUndecided(t, cp) {
 			busy = append(busy, t.Name)
 			continue

@@ -52,7 +52,7 @@ func (w *world) answerDoubts() {
 // vouchFor names a table in source.tables until it is captured. A later fault may rename it.
 func (w *world) vouchFor(t *table) {
 	selected := w.section("source")["tables"].([]string)
-	w.gap(t)
+	w.waitedAsCopy(t)
 	w.set("source.tables", append(slices.Clone(selected), t.Name))
 	w.writeConfig()
 	w.killAll()
@@ -62,6 +62,7 @@ func (w *world) vouchFor(t *table) {
 		_, done := t.stateIn(cp)
 		return err == nil && done
 	})
+	t.created = 0
 	w.set("source.tables", selected)
 	w.writeConfig()
 	w.killAll()

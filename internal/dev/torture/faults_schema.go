@@ -227,8 +227,8 @@ func (w *world) addTable(d dice, t *table) bool {
 		defer w.kafka.fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.CreateTopics}, Err: kerr.InvalidReplicationFactor}).Remove()
 	}
 	w.quietly(func() {
-		if w.publication != "" {
-			t.Since = w.stamp()
+		if t.created = w.stamp(); w.publication != "" {
+			t.Since = t.created
 		}
 		w.migrate(t, "%s", t.create()+w.publish()+t.insert(d, 0, d.between(0, 30)))
 		w.tables = append(w.tables, t)

@@ -46,6 +46,7 @@ type table struct {
 	staysStale bool   // its topic may have rows without a key, and no truncate may be sent
 	wasFull    bool   // a migration gave it REPLICA IDENTITY FULL
 	late       bool   // it was created after the first start, maybe as a copy
+	created    int64  // the stamp before its creation, until walrelay is known to have captured it; then 0
 	interim    string // its name as a copy, before it was swapped in
 	swapped    int64  // the stamp of that
 	listed     bool   // the configuration has an entry for it
