@@ -392,6 +392,7 @@ func (w *world) excuseGone(delivered map[int64]oracle.Delivery, oldest checkpoin
 
 // hasRowOf reports whether an outbox has the row of one of the events.
 func (w *world) hasRowOf(table string, stamps []int64) bool {
-	among := strings.ReplaceAll(strings.Trim(fmt.Sprint(stamps), "[]"), " ", "|")
-	return w.value(fmt.Sprintf(`SELECT count(*) FROM %s t WHERE t::text ~ 'stamp-(%s)\.'`, table, among)) != "0"
+	return slices.ContainsFunc(w.outboxes(), func(o *outbox) bool {
+		return o.table == table && w.value(o.countRows(stamps)) != "0"
+	})
 }

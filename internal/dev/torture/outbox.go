@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -18,6 +19,8 @@ type outbox struct {
 	insert string
 	// pending is the condition of rows that walrelay has yet to mark or delete; "" if it leaves them alone.
 	pending string
+	// where is the condition of rows that are events; "" if all are.
+	where string
 	// recoverable means that its marks show which events were missed.
 	recoverable bool
 	// markless means that it has no column for them.
@@ -65,6 +68,14 @@ func (o *outbox) event(aggregate int, kind, filler string) string {
 		return o.lateEvent(columns, payload, placeholder)
 	}
 	return fmt.Sprintf("WITH e AS (SELECT %s, %s AS payload FROM oracle.event(%d) n) %s;", columns, payload, o.Tag, o.insert)
+}
+
+// countRows returns a query for how many rows of some events the table has. A row that is no event may repeat the
+// payload of one, and outlives it under after: delete.
+func (o *outbox) countRows(stamps []int64) string {
+	among := strings.ReplaceAll(strings.Trim(fmt.Sprint(stamps), "[]"), " ", "|")
+	return fmt.Sprintf(`SELECT count(*) FROM %s t WHERE t::text ~ 'stamp-(%s)\.' AND %s`,
+		o.table, among, cmp.Or(o.where, "true"))
 }
 
 // missesEvents reports whether events that the stream has missed may not have been read yet.
@@ -148,7 +159,8 @@ func (o *outbox) layOut(layout int, entry section) {
 		o.create = `(n bigserial PRIMARY KEY, body json, queue text, state text DEFAULT 'NEW', "Who" text)`
 		o.insert = `INSERT INTO app.outbox (body, queue, "Who") SELECT json_build_object('uuid', uuid, 'data', payload),
 			q, aggregate FROM e, unnest(ARRAY[kind, 'internal']) q`
-		o.pending, o.key = "state = 'NEW' AND queue <> 'internal'", `"Who"`
+		o.where = "queue <> 'internal'"
+		o.pending, o.key = "state = 'NEW' AND "+o.where, `"Who"`
 		entry["columns"] = section{"id": "body->uuid", "payload": "body->data", "type": "queue", "aggregate_id": "Who"}
 		entry["published"] = section{"column": "state", "value": "SENT", "also": []string{"SKIPPED"}}
 		entry["where"] = section{"queue": "!internal"}
