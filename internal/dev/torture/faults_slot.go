@@ -86,7 +86,7 @@ func (l slotLoss) inject(w *world, d dice) bool {
 	})
 	lacksWitness := l.needsWitness && restarted
 	switch mustRecover := mayRecover && !armed && !lacksWitness && w.needsNoPerson(before); {
-	case refusal != nil && mustRecover:
+	case refusal != nil && mustRecover && !namesOnlyHoles(refusal.log.bytes(), w.rowsOfHoles()):
 		w.fail("recover", "the connector has not recovered by itself: %s", refusal.lastWords())
 	case refusal != nil:
 		w.recoverByCommand(d)
@@ -286,7 +286,7 @@ func (w *world) recoverByCommand(d dice) {
 }
 
 // runRecover returns the exit code. The command may fail in the rest of an earlier fault, but must not refuse. It may
-// name a loss only if check has warned of one.
+// name a loss only if check has warned of one, or a mirror has caused it.
 func (w *world) runRecover(restarts bool, env ...string) int {
 	var log output
 	w.note("walrelay recover %s", env)
@@ -305,7 +305,8 @@ func (w *world) runRecover(restarts bool, env ...string) int {
 	w.must(p.End(syscall.SIGKILL, time.Minute))
 	text := log.bytes()
 	namesLoss := bytes.Contains(text, []byte("What cannot be repaired")) || bytes.Contains(text, []byte("\nwarning: "))
-	if p.ExitCode() == 4 || namesLoss && len(w.forewarned) == 0 {
+	namesNewLoss := namesLoss && len(w.forewarned) == 0 && !namesOnlyHoles(text, w.rowsOfHoles())
+	if p.ExitCode() == 4 || namesNewLoss {
 		w.fail("recover", "%s", text)
 	}
 	return p.ExitCode()

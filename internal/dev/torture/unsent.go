@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -154,4 +155,41 @@ func (w *world) namesLoss(events *oracle.Events, before checkpoint.Checkpoint) b
 
 func (w *world) leftEventsUnsent() bool {
 	return len(w.messageEvents.Unsent) > 0 || w.outbox != nil && len(w.outbox.Unsent) > 0
+}
+
+// rowsOfHoles counts, by outbox table, the rows whose delivered events a mirror has not copied.
+func (w *world) rowsOfHoles() map[string]int64 {
+	rows := map[string]int64{}
+	for _, o := range w.outboxes() {
+		if o.table == "" || !w.lacksHistory[o.table] {
+			continue
+		}
+		for _, r := range w.sql(`SELECT substring(o::text FROM 'stamp-(\d+)') FROM ` + o.table + " o") {
+			if w.changes.Gone[atoi(r[0])] == oracle.InMirror {
+				rows[o.table]++
+			}
+		}
+	}
+	return rows
+}
+
+var (
+	// namedLosses matches the losses in a plan, one that is found after the plan, or the reason to wait for a person.
+	namedLosses = regexp.MustCompile(
+		`(?m)^What cannot be repaired:\n((?:  .*\n)+)|^warning: (.*)|by itself \(source\.on-lost-slot\): (.*)`)
+	unjudgedRows = regexp.MustCompile(`^ *(\d+) rows of outbox (\S+) are not sent, because nothing shows`)
+)
+
+// namesOnlyHoles reports whether a recovery names no other loss than the rows of rowsOfHoles. They can look like rows
+// that the application has marked in the gap. This excuses no event: the oracle still requires each one of the gap.
+func namesOnlyHoles(text []byte, holes map[string]int64) bool {
+	found := namedLosses.FindAllStringSubmatch(string(text), -1)
+	for _, groups := range found {
+		for loss := range strings.Lines(strings.Join(groups[1:], "")) {
+			if m := unjudgedRows.FindStringSubmatch(loss); m == nil || atoi(m[1]) > holes[m[2]] {
+				return false
+			}
+		}
+	}
+	return len(found) > 0
 }
