@@ -197,3 +197,41 @@ SELECT '` + aggregateType + "', '1', count(*) + 1, 'paid', '1' FROM outbox")
 		t.Errorf("the new topic has %d events, want the two that were inserted for it", got)
 	}
 }
+
+// recover --accept-kafka forgets the partitions of a topic that gets no event, so that it can look like a new one.
+func TestALostSlotSendsNoExpiredEventOfATopicThatIsStillDeleted(t *testing.T) {
+	t.Parallel()
+	c := newTimedOutbox(t)
+	c.pg.Exec("INSERT INTO outbox (aggregate_id, payload, created_at) VALUES ('a', '0', now() - interval '2 days')")
+	c.catchUp()
+	c.renewAnchor()
+	c.waitSlotReleased()
+	c.deleteTopic(c.events)
+	c.accept(0)
+	c.pg.CleanupSlots()
+	c.expectOutput("recover --dry-run", 0, ": 0 rows are sent")
+}
+
+func TestALostSlotSendsALateCommitToATopicThatWasCreatedBeforehand(t *testing.T) {
+	t.Parallel()
+	c := newTimedOutbox(t)
+	c.kafka.CreateTopic(t, c.events, 1)
+	c.pg.CleanupSlots()
+	c.pg.Exec("INSERT INTO outbox (aggregate_id, payload, created_at) VALUES ('a', '0', now() - interval '10 minutes')")
+	c.expectOutput("recover --dry-run", 0, ": 1 rows are sent")
+}
+
+// newTimedOutbox has run once with an empty outbox that keeps its rows. Its topic keeps events for a day.
+func newTimedOutbox(t *testing.T) *lostKafka {
+	c := &lostKafka{scenario: newScenario(t)}
+	c.events = c.name + ".events"
+	c.pg.Exec(`CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_id text NOT NULL,
+		event_type text NOT NULL DEFAULT 'paid', payload jsonb NOT NULL, created_at timestamptz DEFAULT now())`)
+	c.set(yamlMap{
+		"outbox": []any{yamlMap{"table": "public.outbox", "topic": c.events + ".{event_type}", "after": "keep"}},
+		"topics": yamlMap{"partitions": 1, "config": yamlMap{"retention.ms": "86400000"}},
+	})
+	c.events += ".paid"
+	c.catchUp()
+	return c
+}

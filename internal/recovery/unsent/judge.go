@@ -222,7 +222,11 @@ func (h history) withoutProof(r row, t topic) verdict {
 		return unjudged
 	case t.Compacted:
 		return settled
-	case h.createdBefore(r, latest(t.First, h.skippedUntil, h.entriesSince)):
+	case h.createdBefore(r, latest(h.skippedUntil, h.entriesSince)):
+		return settled
+	case t.Uncut && !h.isOld(r): // its transaction may have been open since before the first record of a young topic
+		return unjudged
+	case h.createdBefore(r, t.First):
 		return settled
 	case h.createdBefore(r, h.safeFrom(t)) && h.isOld(r):
 		return settled // partitions expire at different times

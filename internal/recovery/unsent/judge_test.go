@@ -17,6 +17,8 @@ func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
 	}
 	unknownID := since(last.Add(-day), last.Add(-day), 0)
 	unknownID.Uncut = true
+	young := since(last.Add(-time.Second), last.Add(-time.Second), 7*day)
+	young.Uncut = true
 	whole := topic{Retention: unknownID.Retention, whole: true}
 	aged := since(last.Add(-7*day), last.Add(-6*day), 7*day)
 	emptied, recreated := since(now, now, 7*day), since(now, now, 0)
@@ -54,6 +56,7 @@ func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
 		"deleted by hand":                   {history{}, at(-time.Minute, 0), emptied, settled},
 		"in a deleted topic":                {history{}, at(-time.Minute, 0), recreated, settled},
 		"older than the first record":       {history{}, at(-2*day, 0), unknownID, settled},
+		"open since before that record":     {history{}, at(-time.Minute, 0), young, unjudged},
 		"compacted":                         {exact, at(-time.Minute, 0), compacted, unjudged},
 		"sent to a former topic":            {history{entriesSince: whole.First}, at(-2*day, 0), whole, settled},
 		"skipped":                           {skips, at(-2*time.Minute, 0), whole, settled},

@@ -78,9 +78,11 @@ func (l *logs) read(ctx context.Context, t *topicLog, name string, rows *undeliv
 	if err != nil {
 		return err
 	}
-	start, isNew := starts[name], o.Checkpoint.Partitions[name] == 0
+	_, wasAccepted := o.State.Accepted[name] // recover --accept-kafka removes a topic without records from Partitions
+	start, isNew := starts[name], o.Checkpoint.Partitions[name] == 0 && !wasAccepted
+	hadNoEvent := isNew && o.State.Entries != ""
 	if len(start) == 0 { // it does not exist
-		t.Uncut, t.whole = isNew, isNew && o.State.Entries != ""
+		t.Uncut, t.whole = isNew, hadNoEvent
 		return nil
 	}
 	facts := absent.TopicFacts{Start: start, Firsts: map[int32]time.Time{}}
@@ -109,7 +111,9 @@ func (l *logs) read(ctx context.Context, t *topicLog, name string, rows *undeliv
 	now := t.First
 	compactedUntil := o.State.CompactedUntil(name, now)
 	t.Retention = facts.Describe(now).Since(compactedUntil, now)
-	t.whole, t.hasHoles = t.Uncut && o.State.Topics[name] != "", t.Compacted || compactedUntil.After(t.First)
+	isUnused := hadNoEvent && len(facts.Firsts) == 0 // its ID is stored with its first event
+	hasKnownPast := o.State.Topics[name] != "" || isUnused
+	t.whole, t.hasHoles = t.Uncut && hasKnownPast, t.Compacted || compactedUntil.After(t.First)
 	return nil
 }
 
