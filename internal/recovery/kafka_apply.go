@@ -150,6 +150,7 @@ func (s *session) onNewTopics(ctx context.Context) (cp checkpoint.Checkpoint, er
 		return cp, nil
 	}
 	cp.Postponed, cp.Bindings = nil, cp.Bindings.Clone()
+	cp.RecordVersion = max(cp.RecordVersion, t.progress.Version)
 	cp.Bindings.Connector, cp.Bindings.Slot = s.o.Publications.Owner.Connector, s.o.Slot
 	state.CheckpointTopic, state.ServerStart = s.kafka.Store.TopicID(), s.facts.ServerStart
 	s.giveUpReads(&cp, t.unread)

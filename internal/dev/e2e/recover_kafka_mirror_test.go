@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka/fold"
 )
@@ -146,6 +147,46 @@ func TestAChangeThatNoReadReplacesIsPassedOnlyIfTheMirrorHasIt(t *testing.T) {
 			}
 			if !strings.HasPrefix(ops, `"c""d"`) {
 				t.Errorf("the topic has the operations %s, want one insert and its delete", ops)
+			}
+		})
+	}
+}
+
+func TestATransactionContinuesWhereTheMirrorEnds(t *testing.T) {
+	t.Parallel()
+	for name, x := range map[string]struct {
+		copied int
+		want   []int // the changes of the records; a delete has two
+	}{
+		"after a change":     {3, []int{0, 1, 1, 2, 3}},
+		"before a tombstone": {2, []int{0, 1, 1, 1, 2, 3}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newLostKafka(t, "mark", yamlMap{"format": yamlMap{"version": true}})
+			c.set(yamlMap{"snapshot": yamlMap{"exclude": []string{"public.log"}}})
+			c.pg.Exec("CREATE TABLE log (id int PRIMARY KEY)")
+			c.catchUp()
+			lagging := c.mirrorEvents()
+			const event = "INSERT INTO outbox (aggregate_id, payload) VALUES ('a', '%d');"
+			const rows = "INSERT INTO log VALUES (1); DELETE FROM log; INSERT INTO log VALUES (1), (2);"
+			c.killedAfter(fmt.Sprintf(event+rows+event, 3, 4))
+			c.pg.Exec("UPDATE outbox SET published_at = NULL WHERE id > 2")
+			c.copyOf(c.topicOf("log"), "delete", c.kafka.Committed(t, c.topicOf("log"))[:x.copied])()
+			lagging()
+			c.expectOutput("recover --accept-kafka --yes", 0)
+			c.catchUp()
+			c.wantEvents(1, 2, 3, 4)
+			c.wantAllMarked()
+			var changes []int
+			var versions []string
+			for _, r := range c.kafka.Committed(t, c.topicOf("log")) {
+				_, seq, _, err := checkpoint.ParseHeader(string(fold.Header(r, "position")))
+				failOn(t, err)
+				changes, versions = append(changes, int(seq)-1), append(versions, string(fold.Header(r, "version")))
+			}
+			if !slices.Equal(changes, x.want) || !slices.IsSorted(versions) {
+				t.Errorf("the topic has the changes %v with the versions %v, want %v in order", changes, versions, x.want)
 			}
 		})
 	}

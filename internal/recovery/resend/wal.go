@@ -35,6 +35,7 @@ type walk struct {
 
 	router  *router.Router
 	inserts *outbox.Inserts
+	cursor  replication.CutCursor          // of the current transaction
 	began   map[uint32]checkpoint.ChangeID // Member.EventsFrom, by OID
 }
 
@@ -79,7 +80,6 @@ func (w *walk) read(ctx context.Context, from, until checkpoint.LSN) error {
 	if err := w.openRouter(ctx, stream); err != nil {
 		return err
 	}
-	var cursor replication.CutCursor
 	for {
 		ev, err := stream.Next(ctx)
 		switch {
@@ -89,12 +89,12 @@ func (w *walk) read(ctx context.Context, from, until checkpoint.LSN) error {
 			ev.Kind == replication.KindProgress && ev.LSN >= until:
 			return nil
 		case ev.Kind == replication.KindBegin:
-			cursor = replication.NewCutCursor(ev.Txn, w.o.Delivered)
+			w.cursor = replication.NewCutCursor(ev.Txn, w.o.Delivered)
 		case ev.Kind == replication.KindCommit:
 			w.onEnd(checkpoint.Position{LSN: ev.Txn.EndLSN, CommitLSN: ev.Txn.CommitLSN, CommitTime: ev.Txn.CommitTime})
 		case ev.Kind != replication.KindChange:
 		case ev.Change.Txn != nil:
-			cursor.Locate(ev.Change)
+			w.cursor.Locate(ev.Change)
 			err = w.handle(ctx, checkpoint.ChangeID{CommitLSN: ev.Change.Txn.CommitLSN, Seq: ev.Change.Seq}, ev.Change, from)
 		case ev.Change.LSN > until:
 			return nil
