@@ -10,7 +10,7 @@ public class Flink {
 
   static final String TABLE = """
       CREATE TABLE `%1$s` (id INT, region STRING, note STRING, amount %2$s, ratio DOUBLE, paid BOOLEAN, big BIGINT,
-        due INT, created STRING, token STRING, data BYTES, later INT%5$s)
+        due INT, created STRING, tag STRING, data BYTES, later INT%5$s)
       WITH ('connector' = 'kafka', 'topic' = '%1$s', 'properties.bootstrap.servers' = '%3$s',
         'properties.isolation.level' = 'read_committed', 'properties.group.id' = '%1$s',
         'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset', %4$s)""";

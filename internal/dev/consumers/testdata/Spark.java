@@ -5,7 +5,7 @@ import org.apache.spark.sql.streaming.Trigger;
 public class Spark {
   static final String ENVELOPE = """
       op STRING, after STRUCT<id INT, region STRING, note STRING, amount STRING, ratio DOUBLE, paid BOOLEAN,
-        big BIGINT, due DATE, created TIMESTAMP, token STRING, data BINARY, later INT>""";
+        big BIGINT, due DATE, created TIMESTAMP, tag STRING, data BINARY, later INT>""";
 
   static final String FOLD = """
       SELECT topic, to_json(change.after, map('timestampFormat', 'yyyy-MM-dd HH:mm:ss.SSSSSSXXX')) FROM (

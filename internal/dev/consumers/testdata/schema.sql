@@ -1,7 +1,7 @@
 -- All tables have the same columns, so that a consumer needs one row type.
 CREATE TABLE orders (
   id serial PRIMARY KEY, region text NOT NULL, note text, amount numeric(12,2), ratio float8, paid bool, big bigint,
-  due date, created timestamptz, token uuid, data bytea);
+  due date, created timestamptz, tag uuid, data bytea);
 -- Has the default replica identity, and a key whose order is not the table's.
 CREATE TABLE items (LIKE orders, PRIMARY KEY (region, id));
 -- Is truncated.

@@ -5,7 +5,7 @@ CALL fill(151, 300, 'orders', 'items', 'prices', 'ledger');
 UPDATE orders SET data = repeat('toast', 1000)::bytea WHERE id % 50 = 0;
 
 UPDATE orders SET paid = NOT paid, note = NULL WHERE id % 4 = 0;
-UPDATE items SET amount = -amount, due = NULL, created = NULL, token = NULL WHERE id % 4 = 0;
+UPDATE items SET amount = -amount, due = NULL, created = NULL, tag = NULL WHERE id % 4 = 0;
 
 -- Keys change, and some change back.
 UPDATE orders SET id = -id WHERE id % 5 = 0;
