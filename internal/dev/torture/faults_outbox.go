@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 )
 
 // outboxFaults are the releases that add or migrate an outbox.
@@ -201,9 +202,25 @@ func replaceOutbox(w *world, d dice) bool {
 		o.insert, o.key = fresh.insert, fresh.key
 		w.apply(sql + o.emit(d, 0, ""))
 		w.declareRowsNew()
-		w.await("the new outbox", w.needsNoOutboxRow) // so that it has a mapping before its next migration
+		w.await("the new outbox", func() bool { // so that it has a mapping before its next migration
+			w.declareInsertNew()
+			return w.needsNoOutboxRow()
+		})
 	})
 	return true
+}
+
+// declareInsertNew answers the question about the migration's own insert. Only a publication for all tables has that
+// insert, and it looks like a copy of the old table's rows.
+func (w *world) declareInsertNew() {
+	in := w.waiter()
+	if in == nil || w.publication != "ALL TABLES" {
+		return
+	}
+	if strings.Contains(strings.Join(in.status().Problems, ""), undelivered.CopyReplacement) {
+		w.command("outbox", "skip", "--send", "--yes", "--addr", in.admin)
+		w.sleep(2 * time.Second)
+	}
 }
 
 // declareRowsNew requires the refusal of a replacement whose rows no mark tells from copies, and applies its remedy.
