@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -167,6 +168,7 @@ func (m *move) upgradeWithOwnSlots() {
 
 // refreshStaging replaces the database with an earlier dump, which has publications, a guard and outbox rows.
 func (m *move) refreshStaging() {
+	m.tools = "OLD_BIN" // a newer pg_restore sets parameters that this server does not know
 	m.sh(0, m.variables()+`pg_dump -Fc -f shop.dump "$OLD"`)
 	m.editNotes()
 	m.awaitDelivery()
@@ -264,6 +266,7 @@ type move struct {
 	page      []docBlock
 	old, next installation
 	writing   bool
+	tools     string // the variable with the folder of pg_dump and pg_restore, if that is not NEW_BIN
 }
 
 func startMove(t *testing.T, way moveWay) *move {
@@ -317,8 +320,8 @@ func (m *move) startNewServer() {
 
 // variables defines those of docs/how-to/move-postgres.md.
 func (m *move) variables() string {
-	return fmt.Sprintf(`export OLD=%s STAGING=%[1]s NEW=%s OLD_DATA='%s' NEW_DATA='%s' PATH="$NEW_BIN:$PATH"`+"\n",
-		m.adminDSN(m.old, "shop"), m.adminDSN(m.next, "shop"), m.old.data, m.next.data)
+	return fmt.Sprintf(`export OLD=%s STAGING=%[1]s NEW=%s OLD_DATA='%s' NEW_DATA='%s' PATH="$%s:$PATH"`+"\n",
+		m.adminDSN(m.old, "shop"), m.adminDSN(m.next, "shop"), m.old.data, m.next.data, cmp.Or(m.tools, "NEW_BIN"))
 }
 
 func (m *move) step(block int) string {
