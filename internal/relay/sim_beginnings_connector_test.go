@@ -66,8 +66,9 @@ func (s *beginningSim) begin(state *capture.State) {
 	}, cp)
 	s.running.Go(func() {
 		defer func() { s.failOnPanic(recover()) }()
-		s.err = s.loop.run(ctx)
-		s.ended = true
+		err := s.loop.run(ctx)
+		s.synchronize() // a timer may have ended the loop
+		s.err, s.ended = err, true
 	})
 	s.settle(time.Millisecond)
 }

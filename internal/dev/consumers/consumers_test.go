@@ -50,14 +50,19 @@ func (s source) testKafkaClients(t *testing.T) {
 	}
 }
 
+// python returns the interpreter of this folder, which .python-version may choose. Programs start in other folders.
+func python(t *testing.T) string {
+	return run(t, "-C", testdata(t, ".."), "python3", "-c", "import sys; print(sys.executable, end='')")
+}
+
 // pythonPath installs the Python libraries once, and returns the variable that selects them.
 func pythonPath(t *testing.T) string {
 	cache, err := os.UserCacheDir()
 	failOn(t, err)
-	id := sha256.Sum256([]byte(run(t, "python3", "-V") + read(t, "requirements.txt")))
+	id := sha256.Sum256([]byte(run(t, python(t), "-V") + read(t, "requirements.txt")))
 	libs := filepath.Join(cache, "walrelay", fmt.Sprintf("python-%.8x", id))
 	if _, err := os.Stat(libs); err != nil {
-		run(t, "python3", "-m", "pip", "install", "--upgrade", "--no-compile", "--target", libs+".partial",
+		run(t, python(t), "-m", "pip", "install", "--upgrade", "--no-compile", "--target", libs+".partial",
 			"-r", testdata(t, "requirements.txt"))
 		failOn(t, os.Rename(libs+".partial", libs))
 	}
@@ -66,7 +71,7 @@ func pythonPath(t *testing.T) string {
 
 func (s source) testPython(t *testing.T) {
 	fold := func(format string) folded {
-		return s.runConsumer(t, pythonPath(t), "python3", testdata(t, "client.py"), format)
+		return s.runConsumer(t, pythonPath(t), python(t), testdata(t, "client.py"), format)
 	}
 	for _, format := range []string{"json", "avro", "protobuf", "jsonschema"} {
 		s.expectTables(t, fold(format), format)

@@ -23,7 +23,7 @@ print(url, flush=True)
 threading.Event().wait()`
 
 func TestAnotherLibraryDecodesTheRecordsOfGlue(t *testing.T) {
-	python := pythonPath(t)
+	libs := pythonPath(t)
 	for name, value := range map[string]string{
 		"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_SESSION_TOKEN": "", "NO_PROXY": "127.0.0.1",
 		"AWS_DEFAULT_REGION": "eu-west-1", "AWS_EC2_METADATA_DISABLED": "true",
@@ -31,7 +31,7 @@ func TestAnotherLibraryDecodesTheRecordsOfGlue(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
-	server := harness.StartProgram(t, "env", nil, python, "python3", "-c", moto)
+	server := harness.StartProgram(t, "env", nil, libs, python(t), "-c", moto)
 	harness.WaitFor(t, "moto to start", timeout, func() (bool, error) {
 		return strings.HasSuffix(server.Stdout(), "\n") || !server.Running(), nil
 	})
@@ -42,7 +42,7 @@ func TestAnotherLibraryDecodesTheRecordsOfGlue(t *testing.T) {
 	s := newSource(t, map[string]yamlMap{"glue": {"key": "avro", "value": "avro", "schema-registry": yamlMap{
 		"kind": "glue", "region": "eu-west-1", "registry": "shop", "url": url, "compatibility": "BACKWARD_TRANSITIVE",
 	}}}, url)
-	s.expectTables(t, s.runConsumer(t, python, "python3", testdata(t, "client.py"), "glue"), "glue")
+	s.expectTables(t, s.runConsumer(t, libs, python(t), testdata(t, "client.py"), "glue"), "glue")
 	// A decimal NaN is null in Avro, so its table is compared only in part. A difference has the exit code 3.
 	verify := exec.CommandContext(t.Context(), harness.Binary(t), "verify", "-c", s.files["glue"])
 	out, err := verify.CombinedOutput()

@@ -195,7 +195,7 @@ func (s source) loseSlots(t *testing.T, label string) {
 
 // copyIn returns the rows of a sink's copy, once the sink has stored that many records.
 func copyIn(t *testing.T, sink string, records int, sql, path string) []string {
-	out := run(t, "-C", t.TempDir(), pythonPath(t), "python3", testdata(t, "warehouse.py"),
+	out := run(t, "-C", t.TempDir(), pythonPath(t), python(t), testdata(t, "warehouse.py"),
 		sink, strconv.Itoa(records), sql, path)
 	return strings.Split(strings.TrimSpace(out), "\n")
 }

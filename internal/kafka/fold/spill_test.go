@@ -2,30 +2,33 @@ package fold
 
 import (
 	"bytes"
+	"runtime"
 	"testing"
 )
 
 func TestTheMemoryOfASpillDoesNotGrowWithItsEntries(t *testing.T) {
-	dir, entry := t.TempDir(), make([]byte, 100)
-	allocations := func(entries int) float64 {
-		return testing.AllocsPerRun(5, func() {
-			s := NewSpill(dir, Fan*256, 0)
-			for range entries {
-				if err := s.Add(0, entry); err != nil {
-					t.Fatal(err)
-				}
-			}
-			read := 0
-			if err := s.Parts[0].Each(func([]byte) error { read++; return nil }); err != nil || read != entries {
-				t.Fatalf("read %d of %d entries: %v", read, entries, err)
-			}
-			if err := s.Close(); err != nil {
+	const entries = 50_000
+	s, entry := NewSpill(t.TempDir(), Fan*256, 0), make([]byte, 100)
+	heapAfter := func(n int) int64 {
+		for range n {
+			if err := s.Add(0, entry); err != nil {
 				t.Fatal(err)
 			}
-		})
+		}
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
 	}
-	if few, many := allocations(20), allocations(2000); many > few+1 {
-		t.Errorf("20 entries take %v allocations, and 2,000 take %v", few, many)
+	if before, after := heapAfter(entries), heapAfter(entries); after-before > entries {
+		t.Errorf("%d more entries keep %d more bytes in memory", entries, after-before)
+	}
+	read := 0
+	if err := s.Parts[0].Each(func([]byte) error { read++; return nil }); err != nil || read != 2*entries {
+		t.Errorf("read %d of %d entries: %v", read, 2*entries, err)
+	}
+	if err := s.Close(); err != nil {
+		t.Error(err)
 	}
 }
 
