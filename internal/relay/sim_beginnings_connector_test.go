@@ -67,7 +67,8 @@ func (s *beginningSim) begin(state *capture.State) {
 	s.running.Go(func() {
 		defer func() { s.failOnPanic(recover()) }()
 		err := s.loop.run(ctx)
-		s.synchronize() // a timer may have ended the loop
+		s.mu.Lock() // a timer may have ended the loop, also one that was due as the scheduler woke
+		defer s.mu.Unlock()
 		s.err, s.ended = err, true
 	})
 	s.settle(time.Millisecond)

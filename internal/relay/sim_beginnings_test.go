@@ -218,7 +218,10 @@ func (s *beginningSim) settle(d time.Duration) {
 	if s.failure != nil {
 		panic(s.failure)
 	}
-	if !s.ended {
+	s.mu.Lock()
+	ended := s.ended
+	s.mu.Unlock()
+	if !ended {
 		return
 	}
 	s.logf("the session ends: %v", s.err)
