@@ -149,7 +149,7 @@ debezium: check-go ## compare with the real Debezium (needs Java 25, Maven and n
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/debeziumserver
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run Debezium $(if $(SAVE),-save-captures)
 
-consumers: check-go ## rebuild tables in ClickHouse, Iceberg, Flink, Spark, a JDBC sink and Kafka clients (needs JDK 17, Maven and pip)
+consumers: check-go ## rebuild tables in ClickHouse, Iceberg, Flink, Spark, a JDBC sink and Kafka clients (needs JDK 17, Maven and Python 3.14)
 	WALRELAY_TEST_KAFKA=kafka go test -count 1 -v -tags consumers $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/consumers
 
 # The default is the history of the LiteLLM proxy, whose Python package has its Prisma migrations.

@@ -64,13 +64,7 @@ func (s *beginningSim) begin(state *capture.State) {
 		limits: limits, slotLSN: s.db.slot, resends: resendsSame, subscribed: subscription{"p"},
 		maxDelay: 2 * time.Millisecond, idleInterval: 8 * time.Millisecond, stopTimeout: 10 * time.Second,
 	}, cp)
-	s.running.Go(func() {
-		defer func() { s.failOnPanic(recover()) }()
-		err := s.loop.run(ctx)
-		s.mu.Lock() // a timer may have ended the loop, also one that was due as the scheduler woke
-		defer s.mu.Unlock()
-		s.err, s.ended = err, true
-	})
+	s.startLoop(ctx)
 	s.settle(time.Millisecond)
 }
 

@@ -218,10 +218,7 @@ func (s *beginningSim) settle(d time.Duration) {
 	if s.failure != nil {
 		panic(s.failure)
 	}
-	s.mu.Lock()
-	ended := s.ended
-	s.mu.Unlock()
-	if !ended {
+	if !s.hasEnded() {
 		return
 	}
 	s.logf("the session ends: %v", s.err)

@@ -155,12 +155,25 @@ func (s *sim) startSession(state *capture.State) {
 		maxDelay: 2 * time.Millisecond, idleInterval: 8 * time.Millisecond, stopTimeout: 10 * time.Second,
 	}, cp)
 	s.loop.confirm()
+	s.startLoop(ctx)
+	s.pass(time.Millisecond)
+}
+
+func (s *sim) startLoop(ctx context.Context) {
 	s.running.Go(func() {
 		defer func() { s.failOnPanic(recover()) }()
-		s.err = s.loop.run(ctx)
-		s.ended = true
+		err := s.loop.run(ctx)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.err, s.ended = err, true
 	})
-	s.pass(time.Millisecond)
+}
+
+// hasEnded takes the lock, because a timer may end the loop while the scheduler runs.
+func (s *sim) hasEnded() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ended
 }
 
 // endSession ends the session. Nothing that it does from now on reaches Kafka.

@@ -139,7 +139,7 @@ func (s *sim) pass(d time.Duration) {
 	if s.failure != nil {
 		panic(s.failure)
 	}
-	if s.ended {
+	if s.hasEnded() {
 		s.handleEnd()
 	}
 }
