@@ -131,6 +131,7 @@ func (q *queue) newSlab() *slab {
 	defer q.mu.Unlock()
 	if n := len(q.free); n > 0 {
 		s := q.free[n-1]
+		q.free[n-1] = nil // or the array would keep a huge message that s takes
 		q.free = q.free[:n-1]
 		return s
 	}

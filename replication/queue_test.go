@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"pgregory.net/rapid"
 
@@ -231,6 +233,31 @@ func TestAQuietHourIsNotAPileOfSlabs(t *testing.T) {
 	if most := transactions*(size+2*entryHeader)/slabSize + 1; len(q.slabs) > most {
 		t.Errorf("%d slabs of %d bytes for %d bytes, want at most %d", len(q.slabs), slabSize, q.buffered(), most)
 	}
+}
+
+// A busy stream leaves many slabs for reuse. Each may then take a huge row, and must not keep it.
+func TestALargeMessageInAReusedSlabIsFreedOnceItIsRead(t *testing.T) {
+	q := newQueue(1 << 30)
+	for range freeSlabs {
+		mustPush(t, q, slabOf(q, 1, slabSize-entryHeader))
+	}
+	takeAll(t, q)
+	if len(q.free) != freeSlabs {
+		t.Fatalf("%d slabs are kept for reuse, want %d", len(q.free), freeSlabs)
+	}
+	var large []weak.Pointer[byte]
+	for range freeSlabs {
+		s := slabOf(q, 2, 2*slabSize)
+		large = append(large, weak.Make(&s.buf[0]))
+		mustPush(t, q, s)
+		takeAll(t, q)
+	}
+	runtime.GC()
+	kept := slices.DeleteFunc(large, func(p weak.Pointer[byte]) bool { return p.Value() == nil })
+	if len(kept) > 0 {
+		t.Errorf("%d of %d large messages are still in memory", len(kept), freeSlabs)
+	}
+	runtime.KeepAlive(q)
 }
 
 func TestAReusedSlabIsNeverTheOneBeingRead(t *testing.T) {
