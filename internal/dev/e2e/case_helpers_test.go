@@ -35,6 +35,13 @@ func newScenario(t *testing.T, options ...harness.PGOption) *scenario {
 	return newScenarioOn(t, harness.Postgres(t, options...), harness.Kafka(t))
 }
 
+// newScenarioWithoutNeighbors is for a test on real Kafka that expects no warning. A connector reads the checkpoints of
+// all others on its cluster, and warns if one of those reads times out. The shared broker has those of every test.
+func newScenarioWithoutNeighbors(t *testing.T) *scenario {
+	t.Helper()
+	return newScenarioOn(t, harness.Postgres(t), harness.Kafka(t, harness.WithProxy()))
+}
+
 // newScenarioOn creates a scenario on an existing database and cluster.
 func newScenarioOn(t *testing.T, pg *harness.PG, cluster *harness.Cluster) *scenario {
 	t.Helper()

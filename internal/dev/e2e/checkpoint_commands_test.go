@@ -197,7 +197,7 @@ func TestStartingOverAsDocumented(t *testing.T) {
 //test:quick
 func TestAKilledReplayResumes(t *testing.T) {
 	t.Parallel()
-	c := newScenario(t)
+	c := newScenarioWithoutNeighbors(t)
 	c.set(yamlMap{"batch": yamlMap{"max-records": 100}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.start()

@@ -150,7 +150,7 @@ func TestReplayOfOneTableKeepsItsPositions(t *testing.T) {
 //test:real-kafka
 func TestAKilledReplayBlocksNothing(t *testing.T) {
 	t.Parallel()
-	c := newScenario(t)
+	c := newScenarioWithoutNeighbors(t)
 	c.set(yamlMap{"batch": yamlMap{"max-records": 50}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
