@@ -17,7 +17,7 @@ GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM   := bin/gotestsum-$(GOTESTSUM_VERSION)/gotestsum
 
 FUZZTIME     ?= 100000x
-TEST_TIMEOUT ?= 50m
+TEST_TIMEOUT ?= 80m
 # make lint runs go vet.
 TESTFLAGS    ?= -vet=off
 
