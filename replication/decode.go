@@ -303,6 +303,7 @@ func (d *Decoder) tuple(lsn checkpoint.LSN, rel *Relation, dst Tuple, r *reader)
 		return dst, d.errorf(lsn, 0, "tuple of %s.%s has %d columns, its relation %d",
 			rel.Schema, rel.Name, n, len(rel.Columns))
 	}
+	clear(dst[min(n, len(dst)):]) // the rest of a wider row would keep its message in memory, which may be huge
 	dst = dst[:0]
 	for range n {
 		v := Value{Kind: ValueKind(r.uint8())}

@@ -2,9 +2,11 @@ package replication
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"weak"
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
@@ -377,6 +379,19 @@ func TestXIDsSurviveTheEpoch(t *testing.T) {
 			xid = max(3, xid+step)
 		}
 	})
+}
+
+func TestANarrowerRowFreesTheMessageBeforeIt(t *testing.T) {
+	d := NewDecoder(0x5_0000_0010, nil)
+	row := insert(1, "1", strings.Repeat("x", 1000))
+	message := weak.Make(&row[0])
+	decodeAll(t, d, begin(0x2000, 7), relation(1, "public", "wide", IdentityDefault, "*id", "v"), row)
+	decodeAll(t, d, relation(2, "public", "narrow", IdentityDefault, "*id"), insert(2, "1"))
+	runtime.GC()
+	if message.Value() != nil {
+		t.Error("the decoder keeps the wide row's message in memory")
+	}
+	runtime.KeepAlive(d)
 }
 
 func TestARowAllocatesNothing(t *testing.T) {
