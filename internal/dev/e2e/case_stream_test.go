@@ -496,6 +496,7 @@ func TestOneHugeTransactionKeepsConnectionHealthAndMemory(t *testing.T) {
 	c.disableAudit()
 	c.setDatabase("wal_sender_timeout", "10s")
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
+	c.useProductionGC()
 	c.start()
 	admin := c.proc.Admin()
 	c.exec(c.session(), fmt.Sprintf("INSERT INTO t SELECT g, repeat('x', 300) FROM generate_series(1,%d) g", rows))

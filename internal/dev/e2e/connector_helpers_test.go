@@ -32,7 +32,8 @@ type testConnector struct {
 	config   yamlMap
 	pollHold testhook.PollHold
 	polls    *pollWatch
-	release  string // the commit that runs the instances and commands, or "" for this build
+	release  string   // the commit that runs the instances and commands, or "" for this build
+	env      []string // of every instance, in the form NAME=value
 }
 
 // binaryOf returns the program of a release, or this build for "".
@@ -96,6 +97,9 @@ func (c *testConnector) configFile() string {
 	return harness.WriteConfig(c.t, c.config)
 }
 
+// useProductionGC lets later instances collect garbage as often as they do for users; see childGC.
+func (c *testConnector) useProductionGC() { c.env = append(c.env, "GOGC=") }
+
 // startInstance starts "walrelay run" with further arguments, and waits for nothing. env are variables in the form
 // NAME=value.
 func (c *testConnector) startInstance(env []string, args ...string) *harness.Proc {
@@ -110,7 +114,7 @@ func (c *testConnector) startInstance(env []string, args ...string) *harness.Pro
 			c.t.Fatal(err)
 		}
 	}
-	p := harness.StartProgram(c.t, "env", nil, slices.Concat(env, run, args)...)
+	p := harness.StartProgram(c.t, "env", nil, slices.Concat(c.env, env, run, args)...)
 	p.ConfigFile = file
 	c.polls.instances = append(c.polls.instances, p)
 	if isUnused {

@@ -79,6 +79,7 @@ func TestMemoryIsBoundedWhileKafkaIsPaused(t *testing.T) {
 	k := harness.Kafka(t, harness.OwnKafka())
 	b := newFixtureOn(t, harness.Postgres(t, shortSenderTimeout()), k)
 	b.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, v text)`)
+	b.useProductionGC()
 	began := time.Now()
 	p := b.stream()
 	b.pg.Exec(`INSERT INTO t VALUES (1, '')`)

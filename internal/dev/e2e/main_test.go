@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"runtime"
@@ -16,9 +17,13 @@ import (
 // production intervals.
 const speedup = "5"
 
+// childGC is GOGC for the programs that tests start. Most are short-lived and have a small heap, which they would
+// collect many times. A test that measures memory calls useProductionGC.
+const childGC = "200"
+
 func TestMain(m *testing.M) {
-	if os.Getenv(relay.SpeedupEnv) == "" {
-		if err := os.Setenv(relay.SpeedupEnv, speedup); err != nil {
+	for name, value := range map[string]string{relay.SpeedupEnv: speedup, "GOGC": childGC} {
+		if err := os.Setenv(name, cmp.Or(os.Getenv(name), value)); err != nil {
 			fmt.Fprintln(os.Stderr, "e2e:", err)
 			os.Exit(1)
 		}

@@ -313,6 +313,7 @@ func TestPollingOfLargeRowsTakesLittleMemory(t *testing.T) {
 				c.pg.Exec("ALTER TABLE outbox ALTER payload SET STORAGE EXTERNAL")
 			}
 			c.pg.Exec(`INSERT INTO outbox (aggregate_id, aggregate_seq, payload) SELECT 'a', s, jsonb_build_object('v', ` + value + `) FROM generate_series(1, 50) s`)
+			c.useProductionGC()
 			c.launch()
 			c.pg.WaitValue("0", pollingPending)
 			status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.proc.PID()))

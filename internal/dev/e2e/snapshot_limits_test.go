@@ -16,6 +16,7 @@ func TestRowsOfAMegabyteAreReadInBoundedMemory(t *testing.T) {
 		b.pg.Exec(`INSERT INTO t VALUES ($1::int, repeat(repeat(chr(97 + $1::int % 26), 1000), 999))`, id)
 	}
 	b.set("snapshot.chunk-bytes", "4MiB")
+	b.useProductionGC()
 	p := b.stream()
 	peak := peakMemory(t, p.PID())
 	t.Logf("peak memory %d MiB for %d MB of rows", peak>>20, rows)
@@ -68,6 +69,7 @@ func TestRowsThatCanNeverFitStayWithinTheChartsMemoryLimit(t *testing.T) {
 	b.set("format.oversize", "trim")
 	b.set("source.toast", "lookup")
 	b.disableAudit()
+	b.useProductionGC()
 	p := b.stream()
 	b.waitCaughtUp(p)
 	b.pg.Exec(`INSERT INTO t SELECT g, repeat(md5(g::text), 48 * 31250)::bytea FROM generate_series(1, 6) g`)
