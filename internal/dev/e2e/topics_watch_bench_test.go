@@ -15,6 +15,7 @@ import (
 // BenchmarkIdleTopics measures the CPU time of a whole connector that has written 10,000 topics, and now only watches
 // them. Kafka is in another process. docs/performance.md has the command.
 func BenchmarkIdleTopics(b *testing.B) {
+	b.Setenv("GOGC", "") // as in production; see childGC
 	const (
 		topics = 10000
 		period = 200 * time.Second // two rounds of the watch
