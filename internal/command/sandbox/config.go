@@ -85,7 +85,7 @@ func (v *supervisor) plan(ctx context.Context, now schema) (text []byte, c confi
 	}
 	// CREATE TABLE outbox; INSERT …: the row is older than the connector's next start, but nobody else has sent it.
 	for i, o := range c.Outbox {
-		if omitsExistingRows(o) && now.hasOnlyNewKeyedTables(o.Table, v.initial) {
+		if o.Table != "" && !v.inSetUp && omitsExistingRows(o) && now.hasOnlyNewKeyedTables(o.Table, v.initial) {
 			keys[fmt.Sprintf("outbox.%d.snapshot", i)] = config.OutboxAll
 		}
 	}

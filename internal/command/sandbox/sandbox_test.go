@@ -53,6 +53,31 @@ func TestOnlyALostOutboxOrSchemaNeedsAFreshStart(t *testing.T) {
 	}
 }
 
+func TestTheRowsOfAnOutboxThatIsNewerThanTheSchemaAreSent(t *testing.T) {
+	old := table{ID: "1/1", Name: "public.outbox", Keyed: true}
+	v := supervisor{
+		servers: &servers{dsn: "postgres://127.0.0.1:1/dev", broker: "127.0.0.1:1"}, admin: "127.0.0.1:1",
+		initial: schema{old}, file: File{Text: []byte("name: a\noutbox: [{table: public.outbox, snapshot: none}]")},
+	}
+	for name, c := range map[string]struct {
+		now  schema
+		want string
+	}{
+		"from the start":  {schema{old}, config.OutboxNone},
+		"created again":   {schema{{ID: "1/2", Name: old.Name, Keyed: true}}, config.OutboxAll},
+		"without a key":   {schema{{ID: "1/2", Name: old.Name}}, config.OutboxNone},
+		"not created yet": {nil, config.OutboxAll},
+	} {
+		_, file, err := v.plan(t.Context(), c.now)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := file.Outbox[0].Snapshot; got != c.want {
+			t.Errorf("%s: snapshot is %s, want %s", name, got, c.want)
+		}
+	}
+}
+
 func TestDevTakesNoPublicationThatAnotherMayUse(t *testing.T) {
 	for name, c := range map[string]struct {
 		o           Options

@@ -67,10 +67,10 @@ func (s schema) adds(old schema, c config.Config) bool {
 	})
 }
 
-// hasOnlyNewKeyedTables reports whether an outbox entry has tables, each with a primary key and none of them in old.
+// hasOnlyNewKeyedTables reports whether each table of an outbox entry has a primary key, and is not in old. That holds
+// for an entry without tables, because a migration may create one between the read of s and the connector's start.
 func (s schema) hasOnlyNewKeyedTables(entry string, old schema) bool {
-	covered := slices.DeleteFunc(slices.Clone(s), func(t table) bool { return !glob.Covers(entry, t.Name) })
-	return len(covered) > 0 && !slices.ContainsFunc(covered, func(t table) bool { return !t.Keyed || old.has(t) })
+	return !slices.ContainsFunc(s, func(t table) bool { return glob.Covers(entry, t.Name) && (!t.Keyed || old.has(t)) })
 }
 
 // lacksTableOf reports whether s is empty, or lacks a table that c selects, hides or filters.

@@ -32,6 +32,7 @@ type supervisor struct {
 	// Whatever has these names may be dropped; see chooseNames. Polling has neither.
 	slot, publication string
 	streamed          bool // at least once
+	inSetUp           bool // --setup may use the file, and its tables need not count as new
 
 	initial    schema // the file decides about the existing rows of these tables
 	configured schema // for which config was written
@@ -89,10 +90,12 @@ func (v *supervisor) beforeSetUp(ctx context.Context) (err error) {
 	if v.initial, err = v.servers.readSchema(ctx); err != nil {
 		return err
 	}
+	v.inSetUp = v.o.Setup != ""
 	return v.configure(ctx, v.initial)
 }
 
 func (v *supervisor) afterSetUp(ctx context.Context) error {
+	v.inSetUp = false
 	if err := v.servers.withDatabase(ctx, v.dropUnusedPublications); err != nil {
 		return err
 	}
