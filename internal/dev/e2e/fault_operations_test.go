@@ -185,8 +185,13 @@ func TestUntilCaughtUpEndsAlthoughWritesGoOn(t *testing.T) {
 func TestManyTablesCostNoQueryEach(t *testing.T) {
 	t.Parallel()
 	const tables = 2000
-	b, w := newKafkaGateFixture(t, fmt.Sprintf(`DO $$ BEGIN FOR i IN 1..%d LOOP EXECUTE format('CREATE TABLE m%%s (id int PRIMARY KEY, v text)', i); END LOOP; END $$`, tables),
+	const create = `DO $$ BEGIN FOR i IN %d..%d LOOP EXECUTE format('CREATE TABLE m%%s (id int PRIMARY KEY, v text)', i); END LOOP; END $$`
+	const perStatement = 100 // on a busy machine, one statement for all tables would pass the timeout of a query
+	b, w := newKafkaGateFixture(t, fmt.Sprintf(create, 1, perStatement),
 		harness.Setting("log_statement", "all"), harness.Setting("log_line_prefix", "app=%a; "), harness.Setting("max_locks_per_transaction", "256"), harness.Setting("log_parameter_max_length", "0"))
+	for n := perStatement; n < tables; n += perStatement {
+		b.pg.Exec(fmt.Sprintf(create, n+1, n+perStatement))
+	}
 	b.disableAudit()
 	b.set("topics.partitions", 1)
 	queries := func() int { return len(loggedQueries(b)) }
