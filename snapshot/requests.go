@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/replication"
 )
 
 // RequestBatch holds the requests found in a range of the checkpoint topic. The zero value is empty.
@@ -31,14 +32,24 @@ type Requests struct {
 type queuedRequest struct {
 	checkpoint.Request
 	from  int64 // offset from which it was read
-	polls int   // Requests.polls when it arrived
+	polls int   // Requests.polls when it arrived, or when one of its tables was last locked
 }
 
 // NewRequests returns an empty queue.
 func NewRequests(s *Schedule, log zerolog.Logger) *Requests { return &Requests{schedule: s, log: log} }
 
-// CatalogPolled records that Schedule.Published was refreshed.
-func (q *Requests) CatalogPolled() { q.polls++ }
+// CatalogPolled records that Schedule.Published was refreshed. A lock has kept the given tables from being published,
+// so the requests for them begin their wait again.
+func (q *Requests) CatalogPolled(locked []replication.PublishedTable) {
+	q.polls++
+	for _, t := range locked {
+		for i, r := range q.queue {
+			if slices.Contains(r.Tables, t.String()) {
+				q.queue[i].polls = q.polls
+			}
+		}
+	}
+}
 
 // Update queues b and starts every request that can start.
 func (q *Requests) Update(b RequestBatch) {

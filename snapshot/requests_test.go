@@ -63,7 +63,7 @@ func TestRequestsAreTakenInOrder(t *testing.T) {
 		if at, taken := offset(); at != 20 || len(taken) > 0 {
 			t.Fatalf("offset %d, taken %v before the catalog was polled three times", at, taken)
 		}
-		q.CatalogPolled()
+		q.CatalogPolled(nil)
 		q.Update(RequestBatch{})
 	}
 	if at, taken := offset(); at != 30 || !slices.Equal(taken, []string{"4"}) {

@@ -82,7 +82,8 @@ func (r *insertedRows) query(
 ) (*storedRow, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookup.Timeout)
 	defer cancel()
-	visible, err := awaitVisible(ctx, r.m.Conn, c.Txn.XID, wait)
+	current := func(ctx context.Context) (snapshot.MVCC, error) { return snapshot.Current(ctx, r.m.Conn) }
+	visible, err := lookup.AwaitVisible(ctx, current, c.Txn.XID, wait)
 	if err != nil {
 		return nil, err
 	}
@@ -98,21 +99,6 @@ func (r *insertedRows) query(
 			return r.kept[t.keyOf(c)], err
 		}
 		t.query.prepared = false
-	}
-}
-
-// awaitVisible returns a snapshot that sees a streamed transaction. The stream has its commit a moment earlier.
-func awaitVisible(
-	ctx context.Context, conn *replication.Conn, xid checkpoint.XID, wait time.Duration,
-) (snapshot.MVCC, error) {
-	for began := time.Now(); ; time.Sleep(min(time.Since(began), lookup.DDLPoll)) {
-		now, err := snapshot.Current(ctx, conn)
-		if err != nil || now.Sees(xid) {
-			return now, err
-		}
-		if time.Since(began) > wait {
-			return now, fmt.Errorf("wait until transaction %d is visible: %w", xid, context.DeadlineExceeded)
-		}
 	}
 }
 

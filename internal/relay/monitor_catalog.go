@@ -70,7 +70,7 @@ func (m *monitor) finishCatalogPoll(ctx context.Context, conn *replication.Conn,
 		findings = append(findings, a.String())
 	}
 	m.gate.Finished(!failed && m.poller.Settled() && changes.IsZero() && len(changes.Locked) == 0, findings)
-	return m.poller.TablesAdded(ctx, conn, changes.Added)
+	return m.poller.TablesAdded(ctx, conn, changes)
 }
 
 // tableSync repeats the start's survey and publication plan while the stream runs.

@@ -2,10 +2,12 @@ package lookup
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 const (
@@ -39,5 +41,20 @@ func (l *Lookup) WaitForDDL(table uint32, xid checkpoint.XID) (visible bool, err
 			return false, nil
 		}
 		time.Sleep(DDLPoll)
+	}
+}
+
+// AwaitVisible returns a snapshot that sees a streamed transaction. The stream has its commit a moment earlier.
+func AwaitVisible(
+	ctx context.Context, current func(context.Context) (snapshot.MVCC, error), xid checkpoint.XID, wait time.Duration,
+) (snapshot.MVCC, error) {
+	for began := time.Now(); ; time.Sleep(min(time.Since(began), DDLPoll)) {
+		now, err := current(ctx)
+		if err != nil || now.Sees(xid) {
+			return now, err
+		}
+		if time.Since(began) > wait {
+			return now, fmt.Errorf("wait until transaction %d is visible: %w", xid, context.DeadlineExceeded)
+		}
 	}
 }

@@ -103,6 +103,26 @@ func TestSignalsControlReadsAndBadOnesStopNothing(t *testing.T) {
 	c.kafka.WaitCommitted(t, c.name+".public.t2", 1)
 }
 
+func TestASignalWaitsWhileItsNewTableIsLocked(t *testing.T) {
+	t.Parallel()
+	c := newSignalScenario(t)
+	c.pg.Exec("ALTER DATABASE " + c.pg.Name + " SET deadlock_timeout = '10ms'") // a poll waits for about that long
+	p, vacuum := c.start(), c.session()
+	release := c.holdPolls()
+	c.pg.Exec("CREATE TABLE t_busy (id int PRIMARY KEY); INSERT INTO t_busy VALUES (7)")
+	c.exec(vacuum, "BEGIN; LOCK t_busy IN SHARE UPDATE EXCLUSIVE MODE")
+	c.signalRead("public.t_busy", "true")
+	p.WaitLog(longTimeout, exactMessage("signal accepted"))
+	release()
+	for i := range 5 { // each takes another catalog poll
+		table := fmt.Sprint("public.t", i)
+		c.pg.Exec("CREATE TABLE " + table + " (id int PRIMARY KEY)")
+		p.WaitLog(longTimeout, harness.Message(logmsg.TableAdded), harness.Field("table", table))
+	}
+	c.exec(vacuum, "COMMIT")
+	c.kafka.WaitCommitted(t, c.name+".public.t_busy", 1)
+}
+
 func TestSnapshotRowsLimitsOnlyTheFirstSnapshot(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial", "rows": yamlMap{"public.t": "idd > 3"}}})

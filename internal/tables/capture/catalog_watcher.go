@@ -40,6 +40,7 @@ type CatalogWatcher struct {
 	bounds     map[snapshot.Wait]checkpoint.XID // a wait is over when all lower xids of the database have ended
 	listed     []snapshot.Table                 // by the last catalog poll
 	listedOIDs []uint32                         // the same, sorted
+	locked     []replication.PublishedTable     // left out by the last update of the publications
 	settled    bool
 	newWait    bool
 	waitLogged bool
@@ -58,7 +59,7 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 		if u.layouts, err = db.Layouts(ctx, snapshot.OIDs(u.tables)); err != nil {
 			return u, err
 		}
-		u.polled, u.aside = true, cw.selection.SetAside()
+		u.polled, u.aside, u.locked = true, cw.selection.SetAside(), cw.locked
 	}
 	shared := cw.waits.Load()
 	waits := shared.all
@@ -228,16 +229,17 @@ func (cw *CatalogWatcher) reportWaiting(running []replication.RunningTransaction
 	cw.waitLogged = len(list) > 0
 }
 
-// TablesAdded must be called after tables were added to a publication. It handles snapshot.mode: never, where they do
-// not wait for a read.
-func (cw *CatalogWatcher) TablesAdded(ctx context.Context, conn *replication.Conn, tables []replication.PublishedTable) error {
-	if len(tables) == 0 || !cw.selection.Never {
+// TablesAdded must be called after the publications were updated. It notes the tables that a lock has kept out, and
+// handles snapshot.mode: never, where the added ones do not wait for a read.
+func (cw *CatalogWatcher) TablesAdded(ctx context.Context, conn *replication.Conn, changes replication.Changes) error {
+	cw.locked = changes.Locked
+	if len(changes.Added) == 0 || !cw.selection.Never {
 		return nil
 	}
 	if err := cw.renewer.tablesAdded(ctx, cw.open(conn)); err != nil {
 		return err
 	}
-	for _, t := range tables {
+	for _, t := range changes.Added {
 		cw.log.Warn().Str("table", t.String()).Msg(logmsg.TableStreamedOnly)
 	}
 	return nil

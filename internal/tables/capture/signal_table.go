@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/connector/gapstate"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/lookup"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -58,7 +59,7 @@ func (st *signalTable) handleSignal(ctx context.Context, c *replication.Change, 
 	case s.Type == SignalLog:
 		log.Info().Str("text", s.Message).Msg("log signal")
 	default:
-		reads, problems, err := st.planner.resolveSignal(ctx, s)
+		reads, problems, err := st.planner.resolveSignal(ctx, s, c.Txn.XID)
 		if err != nil {
 			return fmt.Errorf("check signal %q: %w", s.ID, err)
 		}
@@ -84,15 +85,19 @@ func (st *signalTable) handleSignal(ctx context.Context, c *replication.Change, 
 	return nil
 }
 
-// resolveSignal returns the tables that a signal can be applied to, and why it cannot be applied to others.
+// resolveSignal returns the tables that a signal can be applied to, and why it cannot be applied to others. The
+// signal's own transaction, xid, may have created them.
 func (p *Planner) resolveSignal(
-	ctx context.Context, s Signal,
+	ctx context.Context, s Signal, xid checkpoint.XID,
 ) (reads []SignalRead, problems []error, err error) {
 	if !s.NamesTables() {
 		return nil, nil, nil
 	}
 	ctx, cancel := queryContext(ctx)
 	defer cancel()
+	if _, err := lookup.AwaitVisible(ctx, p.catalog(p.Conn).Visible, xid, lookup.DDLTimeout); err != nil {
+		return nil, nil, err
+	}
 	tables, err := p.signalTargets(ctx)
 	if err != nil {
 		return nil, nil, err

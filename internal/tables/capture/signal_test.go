@@ -12,14 +12,19 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// requestsOf returns the requests of a signal, and its problems.
-func requestsOf(kind, data string) ([]checkpoint.Request, error) {
+// signalChange returns the insert of a signal.
+func signalChange(kind, data string) *replication.Change {
 	c := &replication.Change{Relation: &replication.Relation{}}
 	for _, column := range [][2]string{{"at", "now"}, {"data", data}, {"type", kind}, {"id", "s"}} {
 		c.Relation.Columns = append(c.Relation.Columns, replication.Column{Name: column[0]})
 		c.New = append(c.New, replication.Value{Kind: replication.ValueText, Text: []byte(column[1])})
 	}
-	s, err := ParseSignal(c)
+	return c
+}
+
+// requestsOf returns the requests of a signal, and its problems.
+func requestsOf(kind, data string) ([]checkpoint.Request, error) {
+	s, err := ParseSignal(signalChange(kind, data))
 	if err != nil {
 		return nil, err
 	}

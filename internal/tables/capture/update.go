@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/tables/content"
 	"github.com/walrelay/walrelay/internal/tables/membership"
 	"github.com/walrelay/walrelay/internal/tables/partitions"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -31,6 +32,7 @@ type Update struct {
 	polled     bool // the remaining fields are the result of a catalog poll
 	tables     []snapshot.Table
 	aside      map[uint32]bool
+	locked     []replication.PublishedTable // the poll before could not publish them
 	partitions []partitions.Change
 	uncompared bool // see partitions.Tracker.Polled
 	members    *membership.Report
@@ -83,7 +85,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	g.repairs.Reconcile(u.polled)
 	if u.polled {
 		g.o.State.rereadsWaiting.Set(float64(g.repairs.Unapproved()))
-		g.requests.CatalogPolled()
+		g.requests.CatalogPolled(u.locked)
 		newOutbox = g.roster.addNewTables() || newOutbox
 		g.roster.removeUnpublished()
 		g.roster.countTables()
