@@ -78,6 +78,9 @@ func (v *supervisor) plan(ctx context.Context, now schema) (text []byte, c confi
 		if file, err = v.o.Draft(ctx, v.servers.dsn, v.servers.broker); err != nil {
 			return nil, c, err
 		}
+		if now, err = v.servers.readSchema(ctx); err != nil { // the draft may have newer tables
+			return nil, c, err
+		}
 		keys["kafka.compression"] = "gzip" // of the two that init offers, every client reads this one
 	}
 	if _, c, err = config.Portable(file, os.LookupEnv, keys); err != nil {
@@ -85,7 +88,7 @@ func (v *supervisor) plan(ctx context.Context, now schema) (text []byte, c confi
 	}
 	// CREATE TABLE outbox; INSERT …: the row is older than the connector's next start, but nobody else has sent it.
 	for i, o := range c.Outbox {
-		if o.Table != "" && !v.inSetUp && omitsExistingRows(o) && now.hasOnlyNewKeyedTables(o.Table, v.initial) {
+		if !v.inSetUp && omitsExistingRows(o) && now.hasOnlyNewKeyedTables(o.Table, v.initial) {
 			keys[fmt.Sprintf("outbox.%d.snapshot", i)] = config.OutboxAll
 		}
 	}

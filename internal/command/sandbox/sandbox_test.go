@@ -57,17 +57,20 @@ func TestTheRowsOfAnOutboxThatIsNewerThanTheSchemaAreSent(t *testing.T) {
 	old := table{ID: "1/1", Name: "public.outbox", Keyed: true}
 	v := supervisor{
 		servers: &servers{dsn: "postgres://127.0.0.1:1/dev", broker: "127.0.0.1:1"}, admin: "127.0.0.1:1",
-		initial: schema{old}, file: File{Text: []byte("name: a\noutbox: [{table: public.outbox, snapshot: none}]")},
+		initial: schema{old},
 	}
 	for name, c := range map[string]struct {
-		now  schema
-		want string
+		entry string
+		now   schema
+		want  string
 	}{
-		"from the start":  {schema{old}, config.OutboxNone},
-		"created again":   {schema{{ID: "1/2", Name: old.Name, Keyed: true}}, config.OutboxAll},
-		"without a key":   {schema{{ID: "1/2", Name: old.Name}}, config.OutboxNone},
-		"not created yet": {nil, config.OutboxAll},
+		"from the start":          {old.Name, schema{old}, config.OutboxNone},
+		"created again":           {old.Name, schema{{ID: "1/2", Name: old.Name, Keyed: true}}, config.OutboxAll},
+		"without a key":           {old.Name, schema{{ID: "1/2", Name: old.Name}}, config.OutboxNone},
+		"not created yet":         {old.Name, nil, config.OutboxAll},
+		"a pattern with no table": {"public.out*", nil, config.OutboxNone},
 	} {
+		v.file.Text = []byte("name: a\noutbox: [{table: " + c.entry + ", snapshot: none}]")
 		_, file, err := v.plan(t.Context(), c.now)
 		if err != nil {
 			t.Fatal(err)

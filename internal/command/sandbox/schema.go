@@ -67,10 +67,14 @@ func (s schema) adds(old schema, c config.Config) bool {
 	})
 }
 
-// hasOnlyNewKeyedTables reports whether each table of an outbox entry has a primary key, and is not in old. That holds
-// for an entry without tables, because a migration may create one between the read of s and the connector's start.
+// hasOnlyNewKeyedTables reports whether an outbox entry has tables, each with a primary key and none of them in old.
+// A named table that is missing counts as new, because the connector starts only if a migration has just created it.
 func (s schema) hasOnlyNewKeyedTables(entry string, old schema) bool {
-	return !slices.ContainsFunc(s, func(t table) bool { return glob.Covers(entry, t.Name) && (!t.Keyed || old.has(t)) })
+	covered := slices.DeleteFunc(slices.Clone(s), func(t table) bool { return !glob.Covers(entry, t.Name) })
+	if len(covered) == 0 {
+		return entry != "" && !glob.IsPattern(entry)
+	}
+	return !slices.ContainsFunc(covered, func(t table) bool { return !t.Keyed || old.has(t) })
 }
 
 // lacksTableOf reports whether s is empty, or lacks a table that c selects, hides or filters.
