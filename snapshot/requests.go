@@ -18,7 +18,7 @@ type RequestBatch struct {
 }
 
 // Requests queues snapshot requests. They start in order, each once none of its tables is being read. A request for
-// a paused table lets those for other tables pass.
+// a table that is paused, or not published yet, lets those for other tables pass.
 type Requests struct {
 	schedule *Schedule
 	log      zerolog.Logger
@@ -57,16 +57,15 @@ func (q *Requests) Update(b RequestBatch) {
 		q.queue = append(q.queue, queuedRequest{r, b.From, q.polls})
 	}
 	q.next = max(q.next, b.Next)
-	paused := map[string]bool{} // tables of the requests that were passed
+	passed := map[string]bool{} // tables of the requests that were passed
 	for i := 0; i < len(q.queue); {
 		r := q.queue[i]
 		tables, unknown := resolve(r.Request, q.schedule.Published)
-		if len(unknown) > 0 && q.polls < r.polls+3 {
-			return // a new table may miss the running poll; the next one publishes it, and the third lists it
-		}
-		if slices.ContainsFunc(tables, func(t Table) bool { return paused[t.String()] || q.paused(t) }) {
+		// A new table may miss the running poll; the next one publishes it, and the third lists it.
+		mayBeNew := len(unknown) > 0 && q.polls < r.polls+3
+		if mayBeNew || slices.ContainsFunc(tables, func(t Table) bool { return passed[t.String()] || q.paused(t) }) {
 			for _, name := range r.Tables {
-				paused[name] = true
+				passed[name] = true
 			}
 			i++
 			continue

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
 )
 
 // Requests are taken in their order; one whose table is being read waits, and so does one
@@ -76,6 +77,27 @@ func TestRequestsAreTakenInOrder(t *testing.T) {
 	q.Update(RequestBatch{Requests: []checkpoint.Request{part}, From: 30, Next: 40})
 	if _, known := merger.Known(3); known {
 		t.Error("a part of a table that is read whole was taken over")
+	}
+}
+
+func TestARequestWaitsForALockedTableAndBlocksNoOther(t *testing.T) {
+	old, locked := Table{OID: 1, Schema: "s", Name: "old"}, Table{OID: 2, Schema: "s", Name: "locked"}
+	schedule := NewSchedule(NewMerger(Options{Readers: 1}, 1), []Table{old}, nil)
+	q := NewRequests(schedule, zerolog.Nop())
+	q.Update(RequestBatch{From: 10, Next: 20, Requests: []checkpoint.Request{
+		{ID: "1", Tables: []string{"s.locked"}}, {ID: "2", Tables: []string{"s.old"}},
+	}})
+	for range 5 {
+		q.CatalogPolled([]replication.PublishedTable{{Schema: "s", Name: "locked"}})
+		q.Update(RequestBatch{})
+	}
+	var cp checkpoint.Checkpoint
+	if q.Checkpoint(&cp); cp.Requests != 10 || !slices.Equal(cp.AcceptedRequests, []string{"2"}) {
+		t.Errorf("offset %d, taken %v; only the first should wait", cp.Requests, cp.AcceptedRequests)
+	}
+	schedule.Published = []Table{old, locked}
+	if q.Update(RequestBatch{}); !schedule.Unfinished(locked.OID) {
+		t.Error("the table is not read once it is published")
 	}
 }
 
