@@ -112,7 +112,7 @@ func TestASignalWaitsWhileItsNewTableIsLocked(t *testing.T) {
 	c.pg.Exec("CREATE TABLE t_busy (id int PRIMARY KEY); INSERT INTO t_busy VALUES (7)")
 	c.exec(vacuum, "BEGIN; LOCK t_busy IN SHARE UPDATE EXCLUSIVE MODE")
 	c.signalRead("public.t_busy", "true")
-	p.WaitLog(longTimeout, exactMessage("signal accepted"))
+	wantLine(t, p.WaitLog(longTimeout, harness.Field("type", "execute-snapshot")), exactMessage("signal accepted"))
 	release()
 	for i := range 5 { // each takes another catalog poll
 		table := fmt.Sprint("public.t", i)
