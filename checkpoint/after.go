@@ -44,22 +44,23 @@ func (p Position) Next() ChangeID {
 // After is written in every position record, so the caller must keep it small.
 type After struct {
 	// Done is the position before which no row needs marking.
-	Done ChangeID
+	Done ChangeID `json:"done"`
 	// Dead lists the dead-lettered changes from Done on, in order.
-	Dead []ChangeID
+	Dead []ChangeID `json:"dead,omitempty"`
 	// DoneAt and DeadAt are the places of Done and Dead, which identify those rows when they are resent with another
 	// seq. DeadAt is empty, or as long as Dead.
-	DoneAt Place
-	DeadAt []Place
+	DoneAt Place   `json:"done_at,omitzero"`
+	DeadAt []Place `json:"dead_at,omitempty"`
 	// Skipped lists the ranges that an operator skipped, in order. None of their changes was delivered.
-	Skipped []ChangeRange
+	Skipped []ChangeRange `json:"skipped,omitempty"`
 	// Tables are those whose rows are marked, by OID.
-	Tables map[uint32]AfterTable
+	Tables map[uint32]AfterTable `json:"tables"`
 }
 
-// ChangeRange is the half-open range of changes [From, To).
+// ChangeRange is the half-open range of changes [From, To). It is stored as a pair, unless it is embedded.
 type ChangeRange struct {
-	From, To ChangeID
+	From ChangeID `json:"from"`
+	To   ChangeID `json:"to"`
 }
 
 // Has reports whether c is in the range.
@@ -112,154 +113,60 @@ func earlier(a, b ChangeID) ChangeID {
 // AfterTable is the part of After for one table.
 type AfterTable struct {
 	// From is where marking starts. Earlier rows were delivered before marking was configured, or not at all.
-	From   ChangeID
-	FromAt Place // of From, if known
+	From   ChangeID `json:"from"`
+	FromAt Place    `json:"from_at,omitzero"` // of From, if known
 	// KeptBelow, if not 0, is the next xid at the time when marking was configured for an outbox that ran without it.
-	KeptBelow XID
+	KeptBelow XID `json:"kept_below,omitzero"`
 	// Key holds the column names for Rows; nil if Rows is empty.
-	Key []string
+	Key []string `json:"key,omitempty"`
 	// Rows are the keys of rows that a snapshot delivered and that are not marked yet. The
 	// stream does not send them again.
-	Rows [][]string
+	Rows [][]string `json:"rows,omitempty"`
 }
 
-// appendAfter appends a in the form of afterRecord.
-func appendAfter(dst []byte, a *After) []byte {
-	dst = append(dst, '{')
-	dst = field(dst, "done", a.Done, appendChangeID)
-	dst = optionalPlace(dst, "done_at", a.DoneAt)
-	dst = optionalList(dst, "dead", a.Dead, appendChangeID)
-	dst = optionalList(dst, "dead_at", a.DeadAt, appendPlace)
-	dst = optionalList(dst, "skipped", a.Skipped, appendChangeRange)
-	dst = appendMap(appendName(dst, "tables"), a.Tables, appendOID, appendAfterTable)
-	return append(dst, '}')
-}
-
-func appendAfterTable(dst []byte, t AfterTable) []byte {
-	dst = append(dst, '{')
-	dst = field(dst, "from", t.From, appendChangeID)
-	dst = optionalPlace(dst, "from_at", t.FromAt)
-	dst = optional(dst, "kept_below", t.KeptBelow, appendNumber)
-	if len(t.Rows) > 0 {
-		dst = field(dst, "key", t.Key, appendKey)
+// finishDecoding returns an error if walrelay cannot have written a. Empty lists become nil.
+func (a *After) finishDecoding() error {
+	if len(a.DeadAt) > 0 && len(a.DeadAt) != len(a.Dead) {
+		return errors.New(`"dead_at" and "dead" differ in length`)
 	}
-	dst = optionalList(dst, "rows", t.Rows, appendKey)
-	return append(dst, '}')
-}
-
-func appendChangeRange(dst []byte, s ChangeRange) []byte {
-	return appendList(dst, []ChangeID{s.From, s.To}, appendChangeID)
-}
-
-func appendChangeID(dst []byte, c ChangeID) []byte {
-	dst = append(dst, '"')
-	dst = AppendHeader(dst, c.CommitLSN, c.Seq)
-	return append(dst, '"')
-}
-
-type afterRecord struct {
-	Done    *string                      `json:"done"`
-	Dead    []string                     `json:"dead"`
-	DoneAt  jsonPlace                    `json:"done_at"`
-	DeadAt  []jsonPlace                  `json:"dead_at"`
-	Skipped [][]string                   `json:"skipped"`
-	Tables  map[string]*afterTableRecord `json:"tables"`
-}
-
-type afterTableRecord struct {
-	From   *string   `json:"from"`
-	FromAt jsonPlace `json:"from_at"`
-	Kept   XID       `json:"kept_below"`
-	Key    jsonKey   `json:"key"`
-	Rows   []jsonKey `json:"rows"`
-}
-
-// after decodes the output of appendAfter. It returns nil if r is nil.
-func (r *afterRecord) after() (*After, error) {
-	if r == nil {
-		return nil, nil
+	for i := 1; i < len(a.Dead); i++ {
+		if !a.Dead[i-1].Before(a.Dead[i]) {
+			return errors.New(`"dead" is not in the order of the changes`)
+		}
 	}
-	bad := func(err error) (*After, error) { return nil, fmt.Errorf(`"after": %w`, err) }
-	var a After
-	var err error
-	if a.Done, err = changeID(r.Done); err != nil {
-		return bad(err)
+	var end ChangeID
+	for _, s := range a.Skipped {
+		if s.From.Before(end) || !s.From.Before(s.To) {
+			return errors.New(`"skipped" is not in the order of the changes`)
+		}
+		end = s.To
 	}
-	a.DoneAt = Place(r.DoneAt)
-	if len(r.DeadAt) > 0 && len(r.DeadAt) != len(r.Dead) {
-		return bad(errors.New(`"dead_at" and "dead" differ in length`))
-	}
-	for _, p := range r.DeadAt {
-		a.DeadAt = append(a.DeadAt, Place(p))
-	}
-	for i := range r.Dead {
-		id, err := changeID(&r.Dead[i])
-		if err != nil {
-			return bad(err)
+	for oid, t := range a.Tables {
+		if len(t.Rows) == 0 {
+			t.Key, t.Rows = nil, nil // Key is only meaningful with Rows
+			a.Tables[oid] = t
+		} else if len(t.Key) == 0 {
+			return fmt.Errorf("table %d has rows and no key", oid)
 		}
-		if n := len(a.Dead); n > 0 && !a.Dead[n-1].Before(id) {
-			return bad(errors.New(`"dead" is not in the order of the changes`))
-		}
-		a.Dead = append(a.Dead, id)
-	}
-	for _, pair := range r.Skipped {
-		if len(pair) != 2 {
-			return bad(fmt.Errorf(`"skipped" has an entry of %d positions`, len(pair)))
-		}
-		var s ChangeRange
-		if s.From, err = changeID(&pair[0]); err == nil {
-			s.To, err = changeID(&pair[1])
-		}
-		if err != nil {
-			return bad(err)
-		}
-		if n := len(a.Skipped); !s.From.Before(s.To) || n > 0 && s.From.Before(a.Skipped[n-1].To) {
-			return bad(errors.New(`"skipped" is not in the order of the changes`))
-		}
-		a.Skipped = append(a.Skipped, s)
-	}
-	if len(r.Tables) > 0 {
-		a.Tables = make(map[uint32]AfterTable, len(r.Tables))
-	}
-	for name, t := range r.Tables {
-		oid, err := parseOID(name)
-		if err != nil || t == nil {
-			return bad(fmt.Errorf("table %s is not an OID, or null", quote(name)))
-		}
-		table := AfterTable{FromAt: Place(t.FromAt), KeptBelow: t.Kept, Key: t.Key.key()}
-		if table.From, err = changeID(t.From); err != nil {
-			return bad(err)
-		}
-		if table.Rows, err = keysOf(t.Rows); err != nil {
-			return bad(err)
-		}
-		if len(table.Rows) == 0 {
-			table.Key, table.Rows = nil, nil // Key is only meaningful with Rows
-		} else if len(table.Key) == 0 {
-			return bad(fmt.Errorf("table %s has rows and no key", quote(name)))
-		}
-		for _, row := range table.Rows {
-			if len(row) != len(table.Key) {
-				return bad(fmt.Errorf("table %s has a row with %d columns, but its key has %d",
-					quote(name), len(row), len(table.Key)))
+		for _, row := range t.Rows {
+			if len(row) != len(t.Key) {
+				return fmt.Errorf("table %d has a row with %d columns, but its key has %d", oid, len(row), len(t.Key))
 			}
 		}
-		a.Tables[oid] = table
 	}
-	return &a, nil
+	a.Dead, a.DeadAt, a.Skipped = nilIfEmpty(a.Dead), nilIfEmpty(a.DeadAt), nilIfEmpty(a.Skipped)
+	a.Tables = nilIfEmptyMap(a.Tables)
+	return nil
 }
 
-// changeID reads what appendChangeID wrote.
-func changeID(s *string) (ChangeID, error) {
-	if s == nil {
-		return ChangeID{}, errors.New("a position is missing")
-	}
-	commit, seq, snapshot, err := ParseHeader(*s)
+// parseChangeID reads what ChangeID.String returns.
+func parseChangeID(s string) (ChangeID, error) {
+	commit, seq, snapshot, err := ParseHeader(s)
 	if err != nil {
 		return ChangeID{}, err
 	}
 	if snapshot {
-		return ChangeID{}, fmt.Errorf("position %s belongs to a snapshot row", quote(*s))
+		return ChangeID{}, fmt.Errorf("position %s belongs to a snapshot row", quote(s))
 	}
 	return ChangeID{CommitLSN: commit, Seq: seq}, nil
 }

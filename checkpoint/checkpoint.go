@@ -78,16 +78,17 @@ type Anchor struct {
 // Replay is the range of a replay: the transactions whose commit record ends after From and at or before To. Asked
 // holds the flags that started it. A resumed replay must have the same flags.
 type Replay struct {
-	From, To LSN
-	Asked    string
+	From  LSN    `json:"from"`
+	To    LSN    `json:"to"`
+	Asked string `json:"asked"`
 }
 
 // Source identifies the database that the position belongs to. Comparing LSNs of different clusters gives no error,
 // so the source is checked first.
 type Source struct {
-	SystemID string // IDENTIFY_SYSTEM's systemid, a 64-bit number in decimal
-	Database string
-	Timeline int32
+	SystemID string `json:"system_id"` // IDENTIFY_SYSTEM's systemid, a 64-bit number in decimal
+	Database string `json:"database"`
+	Timeline int32  `json:"timeline"`
 }
 
 // Publication is a publication that the stream uses. From its Horizon on, every change finds the publication in the
@@ -96,8 +97,8 @@ type Source struct {
 // A Horizon of 0 is not known yet. It only changes if a session keeps delivering without the publication. It then
 // moves past the delivered changes.
 type Publication struct {
-	Name    string
-	Horizon LSN
+	Name    string `json:"name"`
+	Horizon LSN    `json:"horizon"`
 }
 
 // IsZero reports whether c is the checkpoint before the first one.

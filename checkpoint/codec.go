@@ -2,11 +2,12 @@ package checkpoint
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Keys of the records in the checkpoint topic. The topic is compacted, so the
@@ -34,8 +35,73 @@ const (
 	requestVersion = "1.14"
 )
 
-// EncodePosition appends the position record of c to dst. It does not allocate if dst has enough capacity, and its
-// output is deterministic.
+// versioned is a record with the fields of T. In every record, the version comes first; see checkVersion.
+type versioned[T any] struct {
+	Version string `json:"version"`
+	Fields  T      `json:",embed"`
+}
+
+// positionRecord is the stored form of the position record.
+type positionRecord struct {
+	Version       string        `json:"version"`
+	LSN           LSN           `json:"lsn"`
+	CommitLSN     LSN           `json:"commit_lsn"`
+	CommitTime    time.Time     `json:"commit_time_us,omitzero"`
+	Cut           *cutRecord    `json:"cut,omitzero"`
+	Source        Source        `json:"source"`
+	Publications  []Publication `json:"publications"`
+	State         int64         `json:"state"`
+	LastPoll      CatalogPoll   `json:"looked,omitzero"`
+	SlotSnapshot  string        `json:"slot_snapshot,omitzero"`
+	Requests      int64         `json:"requests,omitzero"`
+	RecordVersion int64         `json:"record_version,omitzero"`
+	Rewound       LSN           `json:"rewound,omitzero"`
+	Anchor        anchorRecord  `json:"anchor,omitzero"`
+	Replay        *Replay       `json:"replay,omitzero"`
+	Undelivered   rawJSON       `json:"undelivered,omitzero"`
+	After         *After        `json:"after,omitzero"`
+	Delta         *deltaRecord  `json:",embed"`
+}
+
+type cutRecord struct {
+	CommitLSN LSN     `json:"commit_lsn"`
+	Changes   uint64  `json:"changes"`
+	Last      Place   `json:"last,omitzero"`
+	Counts    *Counts `json:"counts,omitzero"`
+}
+
+// anchorRecord stands for no anchor unless it has both fields.
+type anchorRecord struct {
+	LSN LSN        `json:"lsn"`
+	At  *time.Time `json:"at_us"`
+}
+
+type deltaRecord struct {
+	Partitions map[string]int32 `json:"delta,omitempty"`
+	tableRecords
+}
+
+// tableRecords is what both records have about tables. In a position record, a nil table or tree is a removal.
+type tableRecords struct {
+	Tables  map[uint32]*TableDelta   `json:"tables,omitempty"`
+	Trees   map[uint32]Tree          `json:"trees,omitempty"`
+	Members map[string]*memberRecord `json:"members,omitempty"`
+	Schemas Schemas                  `json:"schemas,omitempty"`
+}
+
+// stateRecord is the stored form of the state record. Its tables have the complete Again list.
+type stateRecord struct {
+	Version       string           `json:"version"`
+	Partitions    map[string]int32 `json:"partitions"`
+	KeyPartitions map[string]int32 `json:"key_partitions,omitempty"`
+	tableRecords
+	Compressed []byte      `json:"schemas_gzip,omitzero"`
+	Bindings   *Bindings   `json:"bindings,omitzero"`
+	Producers  []int64     `json:"producers,omitempty"`
+	Postponed  []Postponed `json:"postponed,omitempty"`
+}
+
+// EncodePosition appends the position record of c to dst. Its output is deterministic.
 //
 // c.Partitions, c.Tables, c.Trees and c.Members are not included. They are in the state record at stateOffset (or
 // StateInSameTxn). delta, which may be nil, holds the changes since that record.
@@ -47,77 +113,30 @@ func EncodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) 
 // encodePosition also returns the size of the delta.
 func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) (_ []byte, deltaBytes int) {
 	p := &c.Position
-	dst = beginRecord(dst, formatVersion)
-	dst = field(dst, "lsn", p.LSN, appendLSN)
-	dst = field(dst, "commit_lsn", p.CommitLSN, appendLSN)
-	dst = optionalTime(dst, "commit_time_us", p.CommitTime)
+	r := positionRecord{
+		Version: formatVersion, LSN: p.LSN, CommitLSN: p.CommitLSN, CommitTime: p.CommitTime, Source: c.Source,
+		Publications: c.Publications, State: stateOffset, LastPoll: c.LastPoll, SlotSnapshot: c.SlotSnapshot,
+		Requests: c.Requests, RecordVersion: c.RecordVersion, Rewound: c.Rewound, Replay: c.Replay,
+		Undelivered: rawJSON(c.Undelivered), After: c.After,
+	}
 	if !p.Cut.IsZero() {
-		dst = append(appendName(dst, "cut"), '{')
-		dst = field(dst, "commit_lsn", p.Cut.CommitLSN, appendLSN)
-		dst = field(dst, "changes", p.Cut.Changes, appendNumber)
-		dst = optionalPlace(dst, "last", p.CutAt)
-		dst = optional(dst, "counts", c.CutCounts, appendJSON)
-		dst = append(dst, '}')
+		r.Cut = &cutRecord{CommitLSN: p.Cut.CommitLSN, Changes: p.Cut.Changes, Last: p.CutAt, Counts: c.CutCounts}
 	}
-	dst = field(dst, "source", c.Source, appendSource)
-	dst = appendList(appendName(dst, "publications"), c.Publications, appendPublication)
-	dst = field(dst, "state", stateOffset, appendNumber)
-	before := len(dst)
-	if delta != nil {
-		dst = optionalMap(dst, "delta", delta.Partitions, appendString, appendNumber)
-		dst = optionalMap(dst, "tables", delta.Tables, appendOID, appendTable)
-		dst = optionalMap(dst, "trees", delta.Trees, appendOID, appendTree)
-		dst = optionalMap(dst, "members", delta.Members, appendString, appendMember)
-		if len(delta.Schemas) > 0 {
-			dst = field(dst, "schemas", delta.Schemas, appendJSON)
-		}
-	}
-	deltaBytes = len(dst) - before
-	dst = optional(dst, "looked", c.LastPoll, appendPoll)
-	dst = optional(dst, "slot_snapshot", c.SlotSnapshot, appendString)
-	dst = optional(dst, "requests", c.Requests, appendNumber)
-	dst = optional(dst, "record_version", c.RecordVersion, appendNumber)
-	dst = optional(dst, "rewound", c.Rewound, appendLSN)
 	if c.Anchor.LSN != 0 {
-		dst = field(dst, "anchor", c.Anchor, appendAnchor)
+		r.Anchor = anchorRecord{LSN: c.Anchor.LSN, At: &c.Anchor.At}
 	}
-	if c.Replay != nil {
-		dst = field(dst, "replay", *c.Replay, appendReplay)
+	dst = encode(dst, &r)
+	if delta.IsZero() {
+		return dst, 0
 	}
-	if c.Undelivered != "" {
-		dst = append(appendName(dst, "undelivered"), c.Undelivered...)
-	}
-	if c.After != nil {
-		dst = appendAfter(appendName(dst, "after"), c.After)
-	}
-	return append(dst, '}'), deltaBytes
-}
-
-// beginRecord opens the object of a record. The version comes first; see checkVersion.
-func beginRecord(dst []byte, version string) []byte {
-	return field(append(dst, '{'), "version", version, appendString)
-}
-
-func appendPublication(dst []byte, p Publication) []byte {
-	dst = append(dst, '{')
-	dst = field(dst, "name", p.Name, appendString)
-	dst = field(dst, "horizon", p.Horizon, appendLSN)
-	return append(dst, '}')
-}
-
-func appendAnchor(dst []byte, a Anchor) []byte {
-	dst = append(dst, '{')
-	dst = field(dst, "lsn", a.LSN, appendLSN)
-	dst = field(dst, "at_us", a.At.UnixMicro(), appendNumber)
-	return append(dst, '}')
-}
-
-func appendReplay(dst []byte, r Replay) []byte {
-	dst = append(dst, '{')
-	dst = field(dst, "from", r.From, appendLSN)
-	dst = field(dst, "to", r.To, appendLSN)
-	dst = field(dst, "asked", r.Asked, appendString)
-	return append(dst, '}')
+	// The delta is encoded by itself, to learn its size. A comma then joins the two objects: {a}{b} becomes {a,b}.
+	size := len(dst)
+	dst = encode(dst[:size-1], &deltaRecord{
+		Partitions: delta.Partitions,
+		Tables:     delta.Tables, Trees: delta.Trees, Members: memberRecords(delta.Members), Schemas: delta.Schemas,
+	})
+	dst[size-1] = ','
+	return dst, len(dst) - size
 }
 
 // EncodeState appends the state record of c to dst: its Partitions, KeyPartitions, Tables, Trees, Members, Schemas,
@@ -136,174 +155,79 @@ func encodeState(
 	dst []byte, partitions, keyPartitions map[string]int32, tables map[uint32]*TableDelta, trees map[uint32]Tree,
 	members map[string]Member, schemas Schemas, bindings *Bindings, producers []int64, postponed []Postponed,
 ) []byte {
-	dst = beginRecord(dst, formatVersion)
-	dst = appendMap(appendName(dst, "partitions"), partitions, appendString, appendNumber)
-	dst = optionalMap(dst, "key_partitions", keyPartitions, appendString, appendNumber)
-	dst = optionalMap(dst, "tables", tables, appendOID, appendTable)
-	dst = optionalMap(dst, "trees", trees, appendOID, appendTree)
-	dst = optionalMap(dst, "members", members, appendString, appendMember)
-	if len(schemas) > 0 {
-		dst = appendSchemas(dst, schemas)
+	r := stateRecord{
+		Version: formatVersion, Partitions: partitions, KeyPartitions: keyPartitions, Tables: tables, Trees: trees,
+		Members: memberRecords(members), Schemas: schemas, Bindings: bindings, Producers: producers, Postponed: postponed,
 	}
-	if !bindings.IsZero() {
-		dst = field(dst, "bindings", bindings, appendJSON)
-	}
-	dst = optionalList(dst, "producers", producers, appendNumber)
-	dst = optionalList(dst, "postponed", postponed, appendJSON)
-	return append(dst, '}')
-}
-
-// positionRecord is the JSON form of the position record. Pointers distinguish absent fields from zero values. lsn
-// and state determine where a restart resumes, so a record without them is damaged.
-type positionRecord struct {
-	Version       string                   `json:"version"`
-	LSN           *jsonLSN                 `json:"lsn"`
-	CommitLSN     jsonLSN                  `json:"commit_lsn"`
-	CommitTimeUS  *int64                   `json:"commit_time_us"`
-	Cut           *cutRecord               `json:"cut"`
-	Source        sourceRecord             `json:"source"`
-	Publications  []publication            `json:"publications"`
-	State         *int64                   `json:"state"`
-	Delta         map[string]*int32        `json:"delta"`
-	Tables        map[string]*tableRecord  `json:"tables"`
-	Trees         treeRecords              `json:"trees"`
-	Members       map[string]*memberRecord `json:"members"`
-	Schemas       Schemas                  `json:"schemas"`
-	Looked        *pollRecord              `json:"looked"`
-	SlotSnapshot  string                   `json:"slot_snapshot"`
-	Requests      int64                    `json:"requests"`
-	Rewound       jsonLSN                  `json:"rewound"`
-	RecordVersion int64                    `json:"record_version"`
-	Anchor        *anchorRecord            `json:"anchor"`
-	Replay        *replayRecord            `json:"replay"`
-	After         *afterRecord             `json:"after"`
-	Undelivered   json.RawMessage          `json:"undelivered"`
-}
-
-type cutRecord struct {
-	CommitLSN *jsonLSN  `json:"commit_lsn"`
-	Changes   *uint64   `json:"changes"`
-	Last      jsonPlace `json:"last"`
-	Counts    *Counts   `json:"counts"`
-}
-
-func appendSource(dst []byte, s Source) []byte {
-	dst = append(dst, '{')
-	dst = field(dst, "system_id", s.SystemID, appendString)
-	dst = field(dst, "database", s.Database, appendString)
-	dst = field(dst, "timeline", s.Timeline, appendNumber)
-	return append(dst, '}')
-}
-
-type sourceRecord struct {
-	SystemID string `json:"system_id"`
-	Database string `json:"database"`
-	Timeline int32  `json:"timeline"`
-}
-
-type publication struct {
-	Name    string  `json:"name"`
-	Horizon jsonLSN `json:"horizon"`
-}
-
-type anchorRecord struct {
-	LSN  jsonLSN `json:"lsn"`
-	AtUS *int64  `json:"at_us"`
-}
-
-type replayRecord struct {
-	From  *jsonLSN `json:"from"`
-	To    *jsonLSN `json:"to"`
-	Asked string   `json:"asked"`
-}
-
-type stateRecord struct {
-	Version    string                   `json:"version"`
-	Partitions map[string]*int32        `json:"partitions"`
-	KeyCounts  map[string]*int32        `json:"key_partitions"`
-	Tables     map[string]*tableRecord  `json:"tables"`
-	Trees      treeRecords              `json:"trees"`
-	Members    map[string]*memberRecord `json:"members"`
-	Schemas    Schemas                  `json:"schemas"`
-	Compressed []byte                   `json:"schemas_gzip"`
-	Bindings   *Bindings                `json:"bindings"`
-	Producers  []int64                  `json:"producers"`
-	Postponed  []Postponed              `json:"postponed"`
+	r.compressSchemas()
+	return encode(dst, &r)
 }
 
 // DecodePosition decodes a position record. The result has no Partitions, Tables, Trees or Members. To get them,
 // call DecodeState with the record at stateOffset, then Apply with delta. A newer major version causes a
 // *VersionError.
 func DecodePosition(data []byte) (c Checkpoint, stateOffset int64, delta Delta, err error) {
-	var r positionRecord
+	r := positionRecord{Delta: &deltaRecord{}}
 	if err := decode(KeyPosition, data, &r); err != nil {
 		return Checkpoint{}, 0, Delta{}, err
 	}
-	if c, delta, err = r.checkpoint(); err != nil {
+	if c, err = r.checkpoint(); err != nil {
 		return Checkpoint{}, 0, Delta{}, damaged(KeyPosition, err)
 	}
-	return c, *r.State, delta, nil
+	if delta, err = r.Delta.delta(r.Version); err != nil {
+		return Checkpoint{}, 0, Delta{}, damaged(KeyPosition, err)
+	}
+	return c, r.State, delta, nil
 }
 
-func (r *positionRecord) checkpoint() (c Checkpoint, delta Delta, err error) {
-	switch {
-	case r.LSN == nil:
-		return c, delta, errors.New(`"lsn" is missing`)
-	case r.State == nil:
-		return c, delta, errors.New(`"state" is missing`)
-	case *r.State < StateInSameTxn:
-		return c, delta, fmt.Errorf(`"state" is %d, want an offset or %d`, *r.State, StateInSameTxn)
-	case r.Requests < 0:
-		return c, delta, fmt.Errorf(`"requests" is %d, want an offset`, r.Requests)
+func (r *positionRecord) checkpoint() (Checkpoint, error) {
+	if r.State < StateInSameTxn {
+		return Checkpoint{}, fmt.Errorf(`"state" is %d, want an offset or %d`, r.State, StateInSameTxn)
 	}
-	c.Position = Position{LSN: LSN(*r.LSN), CommitLSN: LSN(r.CommitLSN), CommitTime: timeOf(r.CommitTimeUS)}
+	if r.Requests < 0 {
+		return Checkpoint{}, fmt.Errorf(`"requests" is %d, want an offset`, r.Requests)
+	}
+	if r.After != nil {
+		if err := r.After.finishDecoding(); err != nil {
+			return Checkpoint{}, fmt.Errorf(`"after": %w`, err)
+		}
+	}
+	c := Checkpoint{
+		Position: Position{LSN: r.LSN, CommitLSN: r.CommitLSN, CommitTime: r.CommitTime}, Source: r.Source,
+		Publications: nilIfEmpty(r.Publications), LastPoll: r.LastPoll, SlotSnapshot: r.SlotSnapshot,
+		Requests: r.Requests, RecordVersion: r.RecordVersion, Rewound: r.Rewound, Replay: r.Replay,
+		Undelivered: string(r.Undelivered), After: r.After,
+	}
 	if r.Cut != nil {
-		if r.Cut.CommitLSN == nil || r.Cut.Changes == nil {
-			return c, delta, errors.New(`"cut" is incomplete`)
+		c.Position.Cut = Cut{CommitLSN: r.Cut.CommitLSN, Changes: r.Cut.Changes}
+	}
+	if !c.Position.Cut.IsZero() {
+		c.Position.CutAt, c.CutCounts = r.Cut.Last, r.Cut.Counts
+	}
+	if r.Anchor.LSN != 0 && r.Anchor.At != nil {
+		c.Anchor = Anchor{LSN: r.Anchor.LSN, At: *r.Anchor.At}
+	}
+	return c, c.Position.Check()
+}
+
+// delta checks and migrates what a record with this version has about topics and tables.
+func (r *deltaRecord) delta(version string) (Delta, error) {
+	if err := checkCounts(r.Partitions); err != nil {
+		return Delta{}, err
+	}
+	for oid, t := range r.Tables {
+		if t == nil {
+			continue
 		}
-		c.Position.Cut = Cut{CommitLSN: LSN(*r.Cut.CommitLSN), Changes: *r.Cut.Changes}
-		if !c.Position.Cut.IsZero() {
-			c.Position.CutAt, c.CutCounts = Place(r.Cut.Last), r.Cut.Counts
+		if err := t.finishDecoding(); err != nil {
+			return Delta{}, fmt.Errorf("table %d: %w", oid, err)
 		}
 	}
-	if err := c.Position.Check(); err != nil {
-		return c, delta, err
-	}
-	c.Source = Source(r.Source)
-	for _, p := range r.Publications {
-		c.Publications = append(c.Publications, Publication{Name: p.Name, Horizon: LSN(p.Horizon)})
-	}
-	c.SlotSnapshot, c.Requests, c.Rewound = r.SlotSnapshot, r.Requests, LSN(r.Rewound)
-	c.RecordVersion, c.Undelivered = r.RecordVersion, string(r.Undelivered)
-	if r.Anchor != nil && r.Anchor.LSN != 0 && r.Anchor.AtUS != nil { // 0/0 means no anchor
-		c.Anchor = Anchor{LSN: LSN(r.Anchor.LSN), At: timeOf(r.Anchor.AtUS)}
-	}
-	if r.Replay != nil {
-		if r.Replay.From == nil || r.Replay.To == nil {
-			return c, delta, errors.New(`"replay" is incomplete`)
-		}
-		c.Replay = &Replay{From: LSN(*r.Replay.From), To: LSN(*r.Replay.To), Asked: r.Replay.Asked}
-	}
-	if c.After, err = r.After.after(); err != nil {
-		return c, delta, err
-	}
-	if delta.Partitions, err = counts(r.Delta); err != nil {
-		return c, delta, err
-	}
-	if delta.Tables, err = tablesOf(r.Tables, true); err != nil {
-		return c, delta, err
-	}
-	if r.Looked != nil {
-		c.LastPoll = r.Looked.poll()
-	}
-	if delta.Members, err = membersOf(r.Members, r.Version); err != nil {
-		return c, delta, err
-	}
-	if len(r.Schemas) > 0 {
-		delta.Schemas = r.Schemas
-	}
-	delta.Trees, err = r.Trees.trees(true)
-	return c, delta, err
+	members, err := membersOf(r.Members, version)
+	return Delta{
+		Partitions: r.Partitions, Tables: nilIfEmptyMap(r.Tables), Trees: nilIfEmptyMap(r.Trees), Members: members,
+		Schemas: nilIfEmptyMap(r.Schemas),
+	}, err
 }
 
 // DecodeState decodes a state record into c. It replaces only the fields that EncodeState writes. A
@@ -313,64 +237,57 @@ func DecodeState(data []byte, c *Checkpoint) error {
 	if err := decode(KeyState, data, &r); err != nil {
 		return err
 	}
-	if r.Partitions == nil {
-		return damaged(KeyState, errors.New(`"partitions" is missing`))
-	}
-	p, err := counts(r.Partitions)
+	all, err := r.wholeDelta()
 	if err != nil {
 		return damaged(KeyState, err)
 	}
-	var keyCounts map[string]int32
-	if len(r.KeyCounts) > 0 {
-		if keyCounts, err = counts(r.KeyCounts); err != nil {
-			return damaged(KeyState, err)
-		}
-	}
-	list, err := tablesOf(r.Tables, false)
-	if err != nil {
-		return damaged(KeyState, err)
-	}
-	trees, err := r.Trees.trees(false)
-	if err != nil {
-		return damaged(KeyState, err)
-	}
-	members, err := membersOf(r.Members, r.Version)
-	if err != nil {
-		return damaged(KeyState, err)
-	}
-	var tables map[uint32]TableProgress
-	if len(list) > 0 {
-		tables = make(map[uint32]TableProgress, len(list))
-	}
-	for oid, t := range list {
-		if len(t.AgainRead) > 0 {
-			return damaged(KeyState, fmt.Errorf(`table "%d" has "again_read", which only a position record may have`,
-				oid))
-		}
+	tables := make(map[uint32]TableProgress, len(all.Tables))
+	for oid, t := range all.Tables {
 		tables[oid] = t.TableProgress
-	}
-	if err := r.decompressSchemas(); err != nil {
-		return damaged(KeyState, fmt.Errorf(`"schemas_gzip": %w`, err))
 	}
 	if r.Bindings.IsZero() {
 		r.Bindings = nil
 	}
-	c.Partitions, c.Tables, c.Trees, c.Members, c.Bindings = p, tables, trees, members, r.Bindings
-	c.KeyPartitions = keyCounts
-	c.Producers = append([]int64(nil), r.Producers...)
-	c.Postponed = append([]Postponed(nil), r.Postponed...)
-	if c.Schemas = nil; len(r.Schemas) > 0 {
-		c.Schemas = r.Schemas
-	}
+	c.Partitions, c.KeyPartitions = all.Partitions, nilIfEmptyMap(r.KeyPartitions)
+	c.Tables, c.Trees, c.Members, c.Schemas = nilIfEmptyMap(tables), all.Trees, all.Members, all.Schemas
+	c.Bindings, c.Producers, c.Postponed = r.Bindings, nilIfEmpty(r.Producers), nilIfEmpty(r.Postponed)
 	return nil
 }
 
+// wholeDelta checks r, and returns its topics and tables as the changes to an empty checkpoint. They remove nothing.
+func (r *stateRecord) wholeDelta() (Delta, error) {
+	if r.Partitions == nil {
+		return Delta{}, errors.New(`"partitions" is missing`)
+	}
+	if err := checkCounts(r.KeyPartitions); err != nil {
+		return Delta{}, err
+	}
+	for oid, t := range r.Tables {
+		if t == nil {
+			return Delta{}, fmt.Errorf("table %d is null", oid)
+		}
+		if len(t.AgainRead) > 0 {
+			return Delta{}, fmt.Errorf(`table %d has "again_read", which only a position record may have`, oid)
+		}
+	}
+	for oid, tree := range r.Trees {
+		if tree == nil {
+			return Delta{}, fmt.Errorf("tree %d is null", oid)
+		}
+	}
+	if err := r.decompressSchemas(); err != nil {
+		return Delta{}, fmt.Errorf(`"schemas_gzip": %w`, err)
+	}
+	all := deltaRecord{Partitions: r.Partitions, tableRecords: r.tableRecords}
+	return all.delta(r.Version)
+}
+
 // decode checks the version first, so that a newer major version is reported even if its fields have other types.
-func decode(kind string, data []byte, into any) error {
+func decode(kind string, data []byte, into any, options ...json.Options) error {
 	if err := checkVersion(kind, data); err != nil {
 		return err
 	}
-	if err := json.Unmarshal(data, into); err != nil {
+	if err := json.Unmarshal(data, into, decodeOptions, json.JoinOptions(options...)); err != nil {
 		return damaged(kind, err)
 	}
 	return nil
@@ -383,7 +300,7 @@ func checkVersion(kind string, data []byte) error {
 	var head struct {
 		Version *string `json:"version"`
 	}
-	if err := json.Unmarshal(data, &head); err != nil {
+	if err := json.Unmarshal(data, &head, decodeOptions); err != nil {
 		return damaged(kind, err)
 	}
 	if head.Version == nil {
@@ -406,33 +323,12 @@ func damaged(kind string, err error) error {
 		"its newest valid record can be read with any consumer)", kind, err)
 }
 
-// counts decodes partition counts. walrelay only writes positive ones.
-func counts(m map[string]*int32) (map[string]int32, error) {
-	if m == nil {
-		return nil, nil
-	}
-	out := make(map[string]int32, len(m))
-	for topic, n := range m {
-		if n == nil || *n < 1 {
-			return nil, fmt.Errorf("topic %q has no partition count above 0", topic)
+// checkCounts checks partition counts. walrelay only writes positive ones.
+func checkCounts(counts map[string]int32) error {
+	for topic, n := range counts {
+		if n < 1 {
+			return fmt.Errorf("topic %q has no partition count above 0", topic)
 		}
-		out[topic] = *n
 	}
-	return out, nil
-}
-
-// jsonLSN reads an LSN from its text form.
-type jsonLSN LSN
-
-// UnmarshalJSON accepts a string X/Y. It rejects null, which would silently leave the LSN at zero.
-func (l *jsonLSN) UnmarshalJSON(data []byte) error {
-	if len(data) < 2 || data[0] != '"' {
-		return fmt.Errorf("LSN is %s, want a string", bytes.ToValidUTF8(data, []byte("?")))
-	}
-	v, err := ParseLSN(string(data[1 : len(data)-1]))
-	if err != nil {
-		return err
-	}
-	*l = jsonLSN(v)
 	return nil
 }

@@ -1,7 +1,6 @@
 package checkpoint
 
 import (
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -297,6 +296,12 @@ func TestDamagedRecordsAreErrors(t *testing.T) {
 		"skip backwards":     `{` + good + `,"after":{"done":"0000000000000001-0000000000","tables":{},"skipped":[["0000000000000002-0000000000","0000000000000001-0000000000"]]}}`,
 		"skips overlap":      `{` + good + `,"after":{"done":"0000000000000001-0000000000","tables":{},"skipped":[["0000000000000001-0000000000","0000000000000003-0000000000"],["0000000000000002-0000000000","0000000000000004-0000000000"]]}}`,
 		"skip of nothing":    `{` + good + `,"after":{"done":"0000000000000001-0000000000","tables":{},"skipped":[["x","0000000000000001-0000000000"]]}}`,
+		"cut without lsn":    `{` + good + `,"cut":{"changes":1}}`,
+		"half a replay":      `{` + good + `,"replay":{"from":"0/1"}}`,
+		"after without done": `{` + good + `,"after":{"tables":{}}}`,
+		"marks from nowhere": `{` + good + `,"after":{"done":"0000000000000001-0000000000","tables":{"1":{}}}}`,
+		"base64 for no text": `{` + good + `,"slot_snapshot":{"base64":"/w=="}}`,
+		"name in upper case": `{` + good + `,"CUT":7}`,
 		"request for nobody": `{` + good + `,"tables":{"1":{"table":"t","rows":0,"state":"reading","request":{"id":"x"}}}}`,
 	} {
 		if c, _, _, err := DecodePosition([]byte(data)); err == nil {
@@ -315,19 +320,29 @@ func TestDamagedRecordsAreErrors(t *testing.T) {
 	}
 }
 
-func TestEncodePositionDoesNotAllocate(t *testing.T) {
-	c, at, delta := full()
-	buf := make([]byte, 0, 8192)
-	if n := testing.AllocsPerRun(100, func() { buf = EncodePosition(buf[:0], &c, at, delta) }); n != 0 {
-		t.Errorf("%v allocations", n)
+// Names of a SQL_ASCII database are not stored as text, and two of them can become equal.
+func TestNamesThatAreNotUTF8StillGiveARecordThatOpens(t *testing.T) {
+	c := Checkpoint{Members: map[string]Member{
+		"a\xfe": {OID: 1, Outbox: true}, "a\xff": {OID: 2, File: "\xed\xa0\x80"},
+	}}
+	if err := DecodeState(EncodeState(nil, &c), &c); err != nil {
+		t.Fatal(err)
+	}
+	want := map[string]Member{"a\uFFFD": {OID: 2, File: "\uFFFD\uFFFD\uFFFD"}}
+	if d := cmp.Diff(want, c.Members); d != "" {
+		t.Error(d)
 	}
 }
 
-func TestAppendStringIsJSON(t *testing.T) {
-	for _, s := range []string{"", "a", "\x00\x1f\x7f", `"\/`, "é€😀", "a\xffb", "\xed\xa0\x80", "\u2028"} {
-		var got string
-		if err := json.Unmarshal(appendString(nil, s), &got); err != nil || got != strings.ToValidUTF8(s, "\uFFFD") && got != string([]rune(s)) {
-			t.Errorf("%q reads back as %q, %v", s, got, err)
+func TestAnErrorNamesTheDamagedField(t *testing.T) {
+	for member, want := range map[string]string{
+		`{}`: `"/members/s.t": "oid" is missing`,
+		`{"oid":1,"left_out":[{"from":"0000000000000001-0000000000"}]}`: `"/members/s.t/left_out/0": "to" is missing`,
+		`{"oid":1,"since":null}`: `"/members/s.t/since": null is not allowed`,
+	} {
+		_, _, _, err := DecodePosition([]byte(`{"version":"2.0","lsn":"0/1","state":0,"members":{"s.t":` + member + `}}`))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("member %s: error %v, want %s", member, err, want)
 		}
 	}
 }

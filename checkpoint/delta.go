@@ -1,6 +1,8 @@
 package checkpoint
 
 import (
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 )
@@ -25,7 +27,29 @@ type Delta struct {
 // changes to that list are included.
 type TableDelta struct {
 	TableProgress            // Again holds only the added keys
-	AgainRead     [][]string // keys removed from Again
+	AgainRead     [][]string `json:"again_read,omitempty"` // keys removed from Again
+}
+
+// finishDecoding migrates d, and returns an error if walrelay cannot have written it. Empty lists become nil.
+func (d *TableDelta) finishDecoding() error {
+	d.State = upgradeState(d.State)
+	isNull := func(key []string) bool { return key == nil }
+	switch {
+	case !slices.Contains([]TableState{TableWaiting, TablePending, TableReading, TableDone}, d.State):
+		return fmt.Errorf("state is %s", quote(string(d.State)))
+	case d.Rows < 0:
+		return fmt.Errorf(`"rows" is %d, want a count`, d.Rows)
+	case len(d.Ranks)%4 != 0:
+		return fmt.Errorf(`"ranks" has %d bytes, which is no multiple of 4`, len(d.Ranks))
+	case slices.ContainsFunc(d.Again, isNull), slices.ContainsFunc(d.AgainRead, isNull):
+		return errors.New("a key is null")
+	}
+	d.Ranges, d.Again, d.AgainRead = nilIfEmpty(d.Ranges), nilIfEmpty(d.Again), nilIfEmpty(d.AgainRead)
+	if d.Request == nil {
+		return nil
+	}
+	upgradeRequest(d.Request)
+	return d.Request.Check()
 }
 
 // IsZero reports whether nothing has changed.
@@ -98,7 +122,7 @@ func applyAgain(keys, read, added [][]string) [][]string {
 }
 
 // joinKey encodes the columns of a key as a unique string.
-func joinKey(key []string) string { return string(appendKey(nil, key)) }
+func joinKey(key []string) string { return fmt.Sprintf("%q", key) }
 
 // diffAgain returns the arguments with which applyAgain turns base into now: the removed keys, appended to read,
 // and the new suffix of now. It expects new keys at the end. Any other order yields a larger diff with the same

@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"errors"
+	"strconv"
 	"strings"
 )
 
@@ -78,5 +79,5 @@ func quote(s string) string {
 	if len(s) > 32 {
 		s = s[:32] + "…"
 	}
-	return string(appendString(nil, s))
+	return strconv.Quote(s)
 }

@@ -1,161 +1,244 @@
 package checkpoint
 
 import (
-	"cmp"
-	"encoding/json"
-	"slices"
-	"strconv"
+	"bytes"
+	"encoding/base64"
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
+	"errors"
+	"fmt"
 	"time"
 	"unicode/utf8"
 )
 
-// The position record is written in every Kafka transaction, and encoding/json would allocate. So records are put
-// together from the functions in this file. FORMAT.md describes their fields.
+// The tags of a type define its stored form. This file has what tags cannot express. FORMAT.md, "Add a field", has the
+// rules for tags.
 
-// appender appends the JSON of a value to dst.
-type appender[T any] func(dst []byte, v T) []byte
+// Invalid UTF-8 becomes U+FFFD in a string that is not text. Only the names of a SQL_ASCII database can contain it. Two
+// keys of a map can then be equal, so duplicate names must be allowed.
+var stringOptions = json.JoinOptions(jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true))
 
-// separate appends a comma, unless dst ends with the start of an object or an array.
-func separate(dst []byte) []byte {
-	if last := dst[len(dst)-1]; last == '{' || last == '[' {
-		return dst
+var encodeOptions = json.JoinOptions(
+	stringOptions,
+	json.Deterministic(true),
+	jsontext.PreserveRawStrings(true), // callers compare a rawJSON with the one that they have stored
+	json.WithMarshalers(json.JoinMarshalers(
+		valueMarshalers,
+		marshalWith[map[uint32]*TableDelta](encodeTextOptions),
+		marshalWith[map[uint32]Tree](encodeTextOptions),
+		marshalV1[Bindings](), marshalV1[Postponed](), marshalV1[Counts](), marshalV1[KeyLayout](), marshalV1[Schemas](),
+	)),
+)
+
+var decodeOptions = json.JoinOptions(
+	stringOptions,
+	jsonv1.MergeWithLegacySemantics(true), // of two equal keys the last one counts; their values are not merged
+	// A name in the wrong case must not pass as an unknown field, whose value would be lost.
+	json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true),
+	json.WithUnmarshalers(json.JoinUnmarshalers(
+		valueUnmarshalers,
+		unmarshalWith[[]string](decodeTextOptions),
+		unmarshalWith[map[uint32]*TableDelta](decodeTextOptions),
+		unmarshalWith[map[uint32]Tree](decodeTextOptions),
+		unmarshalV1[Bindings](), unmarshalV1[Postponed](),
+	)),
+)
+
+// With these options, every string is text. They apply to requests, to the progress of tables, and to trees.
+var (
+	encodeTextOptions = json.JoinOptions(
+		json.FormatNilMapAsNull(true), // a removed Tree
+		json.WithMarshalers(json.JoinMarshalers(valueMarshalers, json.MarshalToFunc(marshalText))),
+	)
+	decodeTextOptions = json.WithUnmarshalers(json.JoinUnmarshalers(valueUnmarshalers, json.UnmarshalFunc(unmarshalText)))
+)
+
+var valueMarshalers = json.JoinMarshalers(
+	marshalString(LSN.Append),
+	marshalString(Place.appendText),
+	marshalString(func(c ChangeID, dst []byte) []byte { return AppendHeader(dst, c.CommitLSN, c.Seq) }),
+	json.MarshalToFunc(marshalKey),
+	json.MarshalToFunc(func(e *jsontext.Encoder, t *time.Time) error { return e.WriteToken(jsontext.Int(t.UnixMicro())) }),
+	json.MarshalToFunc(func(e *jsontext.Encoder, r *ChangeRange) error {
+		return json.MarshalEncode(e, [2]ChangeID{r.From, r.To})
+	}),
+)
+
+var valueUnmarshalers = json.JoinUnmarshalers(
+	unmarshalAs(ParseLSN),
+	unmarshalAs(parsePlace),
+	unmarshalAs(parseChangeID),
+	unmarshalAs(func(us int64) (time.Time, error) { return time.UnixMicro(us).UTC(), nil }),
+	unmarshalAs(func(pair [2]ChangeID) (ChangeRange, error) { return ChangeRange{From: pair[0], To: pair[1]}, nil }),
+
+	// Zero is a valid value of these fields, so a record without them must not be read as if they were zero.
+	require[positionRecord]("lsn", "state"),
+	require[cutRecord]("commit_lsn", "changes"),
+	require[Replay]("from", "to"),
+	require[After]("done"),
+	require[AfterTable]("from"),
+	require[TableDelta]("table", "rows"),
+	require[Part]("name", "link"),
+	require[memberRecord]("oid"),
+	require[LeftOut]("from", "to"),
+	require[SlotCreation]("lsn", "source"),
+)
+
+// encode appends the JSON of a record to dst. It panics if a rawJSON is not valid, which is a bug: such a record could
+// not be read again.
+func encode(dst []byte, record any, options ...json.Options) []byte {
+	buffer := bytes.NewBuffer(dst)
+	if err := json.MarshalWrite(buffer, record, encodeOptions, json.JoinOptions(options...)); err != nil {
+		panic(fmt.Errorf("encode checkpoint record: %w (%w)", err, ErrInvariant))
 	}
-	return append(dst, ',')
+	return buffer.Bytes()
 }
 
-// appendName starts a field of an open object. name is not escaped.
-func appendName(dst []byte, name string) []byte {
-	dst = append(separate(dst), '"')
-	return append(append(dst, name...), `":`...)
+// marshalString stores a T as the string that appendTo appends, which must need no escaping.
+func marshalString[T any](appendTo func(T, []byte) []byte) *json.Marshalers {
+	return json.MarshalToFunc(func(e *jsontext.Encoder, v *T) error {
+		quoted := append(e.AvailableBuffer(), '"')
+		quoted = appendTo(*v, quoted)
+		return e.WriteValue(append(quoted, '"'))
+	})
 }
 
-// field appends a field to an open object.
-func field[T any](dst []byte, name string, v T, value appender[T]) []byte {
-	return value(appendName(dst, name), v)
+// unmarshalAs reads a T that is stored as an S. It refuses null, which would silently leave a zero.
+func unmarshalAs[T, S any](convert func(S) (T, error)) *json.Unmarshalers {
+	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, v *T) (err error) {
+		if d.PeekKind() == jsontext.KindNull {
+			return errors.New("null is not allowed")
+		}
+		var stored S
+		if err := json.UnmarshalDecode(d, &stored); err != nil {
+			return err
+		}
+		*v, err = convert(stored)
+		return err
+	})
 }
 
-// optional is like field, but omits the zero value.
-func optional[T comparable](dst []byte, name string, v T, value appender[T]) []byte {
-	if v == *new(T) {
-		return dst
+// marshalWith stores a T with other options.
+func marshalWith[T any](options json.Options) *json.Marshalers {
+	return json.MarshalToFunc(func(e *jsontext.Encoder, v *T) error { return json.MarshalEncode(e, v, options) })
+}
+
+func unmarshalWith[T any](options json.Options) *json.Unmarshalers {
+	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, v *T) error { return json.UnmarshalDecode(d, v, options) })
+}
+
+// marshalV1 stores a T as package encoding/json does: an LSN is a number, nil is null, and no string is text.
+func marshalV1[T any]() *json.Marshalers {
+	return json.MarshalFunc(func(v *T) ([]byte, error) { return jsonv1.Marshal(v) })
+}
+
+func unmarshalV1[T any]() *json.Unmarshalers {
+	return json.UnmarshalFunc(func(data []byte, v *T) error { return jsonv1.Unmarshal(data, v) })
+}
+
+// require reads a struct T by its tags, and refuses it if one of these fields is missing or null.
+func require[T any](names ...string) *json.Unmarshalers {
+	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, v *T) error {
+		object, err := d.ReadValue()
+		if err != nil {
+			return err
+		}
+		fields := struct { // decoding into v itself would call this function again
+			Of *T `json:",embed"`
+		}{v}
+		err = json.Unmarshal(object, &fields, d.Options())
+		if inner, ok := errors.AsType[*json.SemanticError](err); ok {
+			inner.JSONPointer = d.StackPointer() + inner.JSONPointer
+		}
+		if err != nil {
+			return err
+		}
+		return checkPresent(object, names)
+	})
+}
+
+func checkPresent(object jsontext.Value, names []string) error {
+	var fields map[string]jsontext.Value
+	if err := json.Unmarshal(object, &fields, stringOptions); err != nil {
+		return err
 	}
-	return field(dst, name, v, value)
-}
-
-// optionalTime is optional for a time.
-func optionalTime(dst []byte, name string, t time.Time) []byte {
-	if t.IsZero() {
-		return dst
+	for _, name := range names {
+		if value, found := fields[name]; !found || value.Kind() == jsontext.KindNull {
+			return fmt.Errorf("%q is missing", name)
+		}
 	}
-	return field(dst, name, t.UnixMicro(), appendNumber)
+	return nil
 }
 
-// optionalKey omits a nil key, but not an empty one.
-func optionalKey(dst []byte, name string, key []string) []byte {
-	if key == nil {
-		return dst
+// binaryText is the stored form of text that is not UTF-8.
+type binaryText struct {
+	Base64 *string `json:"base64"`
+}
+
+// marshalText stores text, which is a string whose bytes must all survive. A key that did not would skip rows.
+func marshalText(e *jsontext.Encoder, s *string) error {
+	if utf8.ValidString(*s) {
+		return e.WriteToken(jsontext.String(*s))
 	}
-	return field(dst, name, key, appendKey)
+	return json.MarshalEncode(e, binaryText{Base64: new(base64.StdEncoding.EncodeToString([]byte(*s)))})
 }
 
-// optionalList appends a field with an array, unless it is empty.
-func optionalList[T any](dst []byte, name string, list []T, element appender[T]) []byte {
+// marshalKey stores a list of strings. They are text under all options.
+func marshalKey(e *jsontext.Encoder, key *[]string) error {
+	if err := e.WriteToken(jsontext.BeginArray); err != nil {
+		return err
+	}
+	for i := range *key {
+		if err := marshalText(e, &(*key)[i]); err != nil {
+			return err
+		}
+	}
+	return e.WriteToken(jsontext.EndArray)
+}
+
+// unmarshalText accepts a string or {"base64":"…"}, but not null.
+func unmarshalText(data []byte, s *string) error {
+	if jsontext.Value(data).Kind() == jsontext.KindString {
+		return json.Unmarshal(data, s, stringOptions)
+	}
+	var binary binaryText
+	if err := json.Unmarshal(data, &binary); err != nil {
+		return err
+	}
+	if binary.Base64 == nil {
+		return errors.New(`want a string or {"base64":"…"}`)
+	}
+	raw, err := base64.StdEncoding.DecodeString(*binary.Base64)
+	*s = string(raw)
+	return err
+}
+
+// rawJSON is a JSON value that another package encodes and parses.
+type rawJSON string
+
+// MarshalJSON returns r itself.
+func (r rawJSON) MarshalJSON() ([]byte, error) { return []byte(r), nil }
+
+// UnmarshalJSON keeps the value without white space, as the encoder writes it.
+func (r *rawJSON) UnmarshalJSON(data []byte) error {
+	value := jsontext.Value(data).Clone()
+	err := value.Compact()
+	*r = rawJSON(value)
+	return err
+}
+
+// nilIfEmpty is for decoded lists that callers compare with nil.
+func nilIfEmpty[T any](list []T) []T {
 	if len(list) == 0 {
-		return dst
+		return nil
 	}
-	return appendList(appendName(dst, name), list, element)
+	return list
 }
 
-// optionalMap appends a field with an object, unless it is empty.
-func optionalMap[K cmp.Ordered, V any](dst []byte, name string, m map[K]V, key appender[K], value appender[V]) []byte {
+func nilIfEmptyMap[K comparable, V any](m map[K]V) map[K]V {
 	if len(m) == 0 {
-		return dst
+		return nil
 	}
-	return appendMap(appendName(dst, name), m, key, value)
+	return m
 }
-
-func appendList[T any](dst []byte, list []T, element appender[T]) []byte {
-	dst = append(dst, '[')
-	for _, v := range list {
-		dst = element(separate(dst), v)
-	}
-	return append(dst, ']')
-}
-
-// appendMap appends m as an object, sorted by key. Up to 64 keys are sorted on the stack; that is twice what a delta
-// holds.
-func appendMap[K cmp.Ordered, V any](dst []byte, m map[K]V, key appender[K], value appender[V]) []byte {
-	keys := make([]K, 0, 64)
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	dst = append(dst, '{')
-	for _, k := range keys {
-		dst = append(key(separate(dst), k), ':')
-		dst = value(dst, m[k])
-	}
-	return append(dst, '}')
-}
-
-func appendNumber[T ~int32 | ~int64 | ~uint32 | ~uint64](dst []byte, n T) []byte {
-	if n < 0 {
-		return strconv.AppendInt(dst, int64(n), 10)
-	}
-	return strconv.AppendUint(dst, uint64(n), 10)
-}
-
-// appendOID appends an OID as the key of an object.
-func appendOID(dst []byte, oid uint32) []byte {
-	return append(appendNumber(append(dst, '"'), oid), '"')
-}
-
-func appendLSN(dst []byte, l LSN) []byte { return append(l.Append(append(dst, '"')), '"') }
-
-// appendJSON appends a value that is written rarely.
-func appendJSON[T any](dst []byte, v T) []byte {
-	text, err := json.Marshal(v)
-	if err != nil { // cannot happen for maps of strings and numbers
-		panic(err)
-	}
-	return append(dst, text...)
-}
-
-// appendString appends s as a JSON string.
-//
-// Invalid UTF-8 becomes U+FFFD, as in encoding/json. Only database and publication names in a SQL_ASCII database
-// can contain it. The stored name then differs from the real one and the start is refused, so two names are never
-// confused.
-func appendString(dst []byte, s string) []byte {
-	dst = append(dst, '"')
-	start := 0
-	for i := 0; i < len(s); {
-		c := s[i]
-		if c >= utf8.RuneSelf {
-			r, size := utf8.DecodeRuneInString(s[i:])
-			if r == utf8.RuneError && size == 1 {
-				dst = append(dst, s[start:i]...)
-				dst = append(dst, "\uFFFD"...)
-				start = i + size
-			}
-			i += size
-			continue
-		}
-		if c >= ' ' && c != '"' && c != '\\' {
-			i++
-			continue
-		}
-		dst = append(dst, s[start:i]...)
-		if c == '"' || c == '\\' {
-			dst = append(dst, '\\', c)
-		} else {
-			dst = append(dst, '\\', 'u', '0', '0', lowerHex[c>>4], lowerHex[c&0xf])
-		}
-		i++
-		start = i
-	}
-	dst = append(dst, s[start:]...)
-	return append(dst, '"')
-}
-
-const lowerHex = "0123456789abcdef"

@@ -482,22 +482,26 @@ func BenchmarkStateRecordOf20000Tables(b *testing.B) {
 	}
 }
 
-func TestLogRecordsDoesNotAllocate(t *testing.T) {
-	l := NewLog(Checkpoint{})
-	c, _, _ := full()
-	l.SetPartitions("a", 1)
-	c.Tables = map[uint32]TableProgress{1: step(1, 1), 2: step(2, 1)}
-	transaction := func() {
-		if _, err := l.Records(&c); err != nil {
-			t.Fatal(err)
+// A position record is written with every delivery, so its cost must not grow with the number of tables.
+func TestLogRecordsAllocatesLittleHoweverManyTablesThereAre(t *testing.T) {
+	const limit = 100
+	for _, tables := range []int{0, 1000} {
+		l := NewLog(reading(tables))
+		c, _, _ := full()
+		l.SetPartitions("a", 1)
+		c.Tables = map[uint32]TableProgress{1: step(1, 1), 2: step(2, 1)}
+		transaction := func() {
+			if _, err := l.Records(&c); err != nil {
+				t.Fatal(err)
+			}
+			l.Committed(1)
 		}
-		l.Committed(1)
-	}
-	transaction()
-	l.SetPartitions("b", 1)
-	transaction()
-	if n := testing.AllocsPerRun(100, transaction); n != 0 {
-		t.Errorf("%v allocations", n)
+		transaction()
+		l.SetPartitions("b", 1)
+		transaction()
+		if n := testing.AllocsPerRun(100, transaction); n > limit {
+			t.Errorf("%d tables: %v allocations, want at most %d", tables, n, limit)
+		}
 	}
 }
 

@@ -3,7 +3,7 @@ package checkpoint
 import (
 	"bytes"
 	"compress/gzip"
-	"encoding/json"
+	"encoding/json/v2"
 	"io"
 )
 
@@ -25,17 +25,17 @@ func setSchema(s Schemas, table string, columns []SchemaColumn) { s[table] = col
 // They are its largest part, and the Kafka client applies max.message.bytes before its own compression.
 const maxPlainSchemas = 64 << 10
 
-// appendSchemas appends the state record's field schemas or schemas_gzip.
-func appendSchemas(dst []byte, s Schemas) []byte {
-	text := appendJSON(nil, s)
+// compressSchemas moves large schemas to the field schemas_gzip.
+func (r *stateRecord) compressSchemas() {
+	text := encode(nil, r.Schemas)
 	if len(text) <= maxPlainSchemas {
-		return append(append(dst, `,"schemas":`...), text...)
+		return
 	}
 	var compressed bytes.Buffer
 	w := gzip.NewWriter(&compressed)
 	_, _ = w.Write(text) // writing to memory cannot fail
 	_ = w.Close()
-	return appendJSON(append(dst, `,"schemas_gzip":`...), compressed.Bytes())
+	r.Schemas, r.Compressed = nil, compressed.Bytes()
 }
 
 func (r *stateRecord) decompressSchemas() error {
@@ -50,7 +50,7 @@ func (r *stateRecord) decompressSchemas() error {
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(text, &r.Schemas)
+	return json.Unmarshal(text, &r.Schemas, decodeOptions)
 }
 
 // Counts holds the number of changes that a source transaction has sent to each topic.

@@ -2,7 +2,6 @@ package checkpoint
 
 import (
 	"bytes"
-	"encoding/json"
 	"reflect"
 	"testing"
 )
@@ -13,17 +12,13 @@ func TestPagesAreStoredAndAnEarlierReleaseReadsEveryKey(t *testing.T) {
 		Pages: []PageRange{{Leaf: 16390, File: 16401, From: 7<<16 | 3, To: 1 << 48}, {Leaf: 16391}},
 	}
 	decode := func(text []byte) TableProgress {
-		var r tableRecord
-		if err := json.Unmarshal(text, &r); err != nil {
+		var c Checkpoint
+		if err := DecodeState(text, &c); err != nil {
 			t.Fatal(err)
 		}
-		d, err := r.table()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return d.TableProgress
+		return c.Tables[1]
 	}
-	text := appendTable(nil, &TableDelta{TableProgress: want})
+	text := EncodeState(nil, &Checkpoint{Tables: map[uint32]TableProgress{1: want}})
 	if got := decode(text); !reflect.DeepEqual(got, want) {
 		t.Errorf("%s is read as %+v", text, got)
 	}

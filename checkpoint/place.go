@@ -21,38 +21,27 @@ type Place struct {
 // IsZero reports whether p is unknown.
 func (p Place) IsZero() bool { return p.LSN == 0 }
 
-// appendPlace appends p as a JSON string: "X/Y:rows", with an "m" at the end for Message.
-func appendPlace(dst []byte, p Place) []byte {
-	dst = append(p.LSN.Append(append(dst, '"')), ':')
+// appendText appends "X/Y:rows", with an "m" at the end for Message.
+func (p Place) appendText(dst []byte) []byte {
+	dst = append(p.LSN.Append(dst), ':')
 	dst = strconv.AppendUint(dst, uint64(p.Rows), 10)
 	if p.Message {
 		dst = append(dst, 'm')
 	}
-	return append(dst, '"')
+	return dst
 }
 
-// optionalPlace appends a field, unless p is unknown.
-func optionalPlace(dst []byte, name string, p Place) []byte {
-	if p.IsZero() {
-		return dst
-	}
-	return field(dst, name, p, appendPlace)
-}
-
-// jsonPlace decodes the output of appendPlace.
-type jsonPlace Place
-
-// UnmarshalText implements encoding.TextUnmarshaler.
-func (p *jsonPlace) UnmarshalText(text []byte) error {
-	rest, message := strings.CutSuffix(string(text), "m")
+// parsePlace reads what appendText wrote.
+func parsePlace(text string) (Place, error) {
+	rest, message := strings.CutSuffix(text, "m")
 	head, tail, _ := strings.Cut(rest, ":")
 	lsn, errLSN := ParseLSN(head)
 	rows, errRows := strconv.ParseUint(tail, 10, 32)
 	if errLSN != nil || errRows != nil {
-		return fmt.Errorf("place %s is not an LSN, a colon and a number", quote(string(text)))
+		return Place{}, fmt.Errorf("place %s is not an LSN, a colon and a number", quote(text))
 	}
-	if *p = (jsonPlace{}); lsn != 0 {
-		*p = jsonPlace{LSN: lsn, Rows: uint32(rows), Message: message}
+	if lsn == 0 {
+		return Place{}, nil
 	}
-	return nil
+	return Place{LSN: lsn, Rows: uint32(rows), Message: message}, nil
 }

@@ -30,10 +30,10 @@ type Position struct {
 }
 
 // Cut names the delivered part of a source transaction that did not fit into one
-// batch.
+// batch. Its tags are those of Repair.Truncate; a position stores it as a cutRecord.
 type Cut struct {
-	CommitLSN LSN
-	Changes   uint64 // delivered or excluded: those with seq < Changes
+	CommitLSN LSN    `json:"truncate_lsn,omitzero"`
+	Changes   uint64 `json:"truncate_changes,omitzero"` // delivered or excluded: those with seq < Changes
 }
 
 // Beginning returns the position of a stream that starts at lsn. Its commit LSN, which snapshot rows carry, is one

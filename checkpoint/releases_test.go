@@ -16,6 +16,7 @@ func TestRecordsOfEachReleaseOpenWhole(t *testing.T) {
 		"9371723": "1.0", "c560d6f": "1.1", "028d2fd": "1.2", "cb94ced": "1.2", "37ab1bd": "1.3", "3386b598": "1.4",
 		"ffab0f3f": "1.5", "f591c429": "1.6", "39fdf7fb": "1.7", "b37b40c7": "1.8", "e8c2b1b5": "1.9",
 		"bf90e6de": "1.10", "b36240be": "1.11", "8640c192": "1.12", "89b50406": "1.13", "852601e0": "1.14",
+		"b6d35ac8": "2.0",
 	} {
 		files, err := filepath.Glob("testdata/releases/" + release + "-*.json")
 		if err != nil || len(files) < 2 {
@@ -24,7 +25,11 @@ func TestRecordsOfEachReleaseOpenWhole(t *testing.T) {
 		for _, file := range files {
 			t.Run(filepath.Base(file), func(t *testing.T) {
 				stored := read(t, strings.TrimPrefix(file, "testdata/"))
-				want, got := fieldsOf(t, []byte(migrated.Replace(string(stored)))), fieldsOf(t, reencode(t, file, stored))
+				got := fieldsOf(t, reencode(t, file, stored))
+				if strings.HasPrefix(version, "1.") {
+					stored = []byte(migrated.Replace(string(stored)))
+				}
+				want := fieldsOf(t, stored)
 				if want["version"] != version {
 					t.Errorf("the sample has version %v, want %s", want["version"], version)
 				}
@@ -39,7 +44,7 @@ func TestRecordsOfEachReleaseOpenWhole(t *testing.T) {
 	}
 }
 
-// migrated has all that format 2.0 stores differently than the samples.
+// migrated has all that format 2.0 stores differently than the samples of format 1.
 var migrated = strings.NewReplacer(
 	`needs-format-1.13:`, ``,
 	`needs-format-1.14:`, ``,

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -33,49 +32,25 @@ func NewRequestID(now time.Time) string {
 
 // EncodeRequest appends the value of the request's record to dst; its ID is in the key.
 func EncodeRequest(dst []byte, r *Request) []byte {
-	return append(appendRequest(beginRecord(dst, requestVersion), r), '}')
-}
-
-// appendRequest appends the fields of r, except its ID, to an open object.
-func appendRequest(dst []byte, r *Request) []byte {
-	dst = field(dst, "tables", r.Tables, appendKey)
-	dst = optional(dst, "action", string(r.Action), appendString)
-	dst = optional(dst, "where", r.Where, appendText)
-	dst = optional(dst, "replace", r.Replace, strconv.AppendBool)
-	dst = optionalList(dst, "parts", r.Parts, appendNumber)
-	return optionalTime(dst, "at_us", r.At)
-}
-
-type requestRecord struct {
-	ID      *jsonText `json:"id"` // only within a table's progress
-	Tables  jsonKey   `json:"tables"`
-	Action  Action    `json:"action"`
-	Where   jsonText  `json:"where"`
-	Replace bool      `json:"replace"`
-	Parts   []uint32  `json:"parts"`
-	AtUS    *int64    `json:"at_us"`
+	record := versioned[Request]{Version: requestVersion, Fields: *r}
+	record.Fields.ID = ""
+	return encode(dst, &record, encodeTextOptions)
 }
 
 // DecodeRequest reads what EncodeRequest wrote for the request id. A record of a newer
 // major version is a *VersionError.
 func DecodeRequest(id string, data []byte) (Request, error) {
-	var r requestRecord
+	var r Request
 	kind := RequestKey(id)
-	if err := decode(kind, data, &r); err != nil {
+	if err := decode(kind, data, &r, decodeTextOptions); err != nil {
 		return Request{}, err
 	}
-	req, err := r.request(id)
-	if err != nil {
+	r.ID = id
+	upgradeRequest(&r)
+	if err := r.Check(); err != nil {
 		return Request{}, damaged(kind, err)
 	}
-	return *req, nil
-}
-
-func (r *requestRecord) request(id string) (*Request, error) {
-	req := &Request{ID: id, Tables: r.Tables.key(), Where: string(r.Where), Replace: r.Replace, At: timeOf(r.AtUS)}
-	req.Action, req.Parts = r.Action, r.Parts
-	upgradeRequest(req)
-	return req, req.Check()
+	return r, nil
 }
 
 // Check returns an error unless r has an ID, and an action or at least one table.

@@ -33,9 +33,15 @@ func upgradeRequest(r *Request) {
 
 // formerFields are the fields of a member that only format 1 has. Before 1.3, they stand for its marks.
 type formerFields struct {
-	Reread jsonText `json:"reread"` // why a re-read is due that the configuration does not allow
-	Stale  bool     `json:"stale"`  // from 1.3 on, it only repeats that there are marks or a repair
+	Reread rereadReason `json:"reread,omitzero"`
+	Stale  bool         `json:"stale,omitzero"` // from 1.3 on, it only repeats that there are marks or a repair
 }
+
+// rereadReason says why a re-read is due that the configuration does not allow.
+type rereadReason string
+
+// UnmarshalJSON reads r as text.
+func (r *rereadReason) UnmarshalJSON(data []byte) error { return unmarshalText(data, (*string)(r)) }
 
 // upgradeMember returns a member of format 1 as format 2 has it.
 func upgradeMember(table string, m Member, former formerFields) Member {
