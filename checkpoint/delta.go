@@ -124,10 +124,9 @@ func applyAgain(keys, read, added [][]string) [][]string {
 // joinKey encodes the columns of a key as a unique string.
 func joinKey(key []string) string { return fmt.Sprintf("%q", key) }
 
-// diffAgain returns the arguments with which applyAgain turns base into now: the removed keys, appended to read,
-// and the new suffix of now. It expects new keys at the end. Any other order yields a larger diff with the same
-// result.
-func diffAgain(read, base, now [][]string) (_, added [][]string) {
+// diffAgain returns the arguments with which applyAgain turns base into now: the removed keys, and the new suffix
+// of now. It expects new keys at the end. Any other order yields a larger diff with the same result.
+func diffAgain(base, now [][]string) (read, added [][]string) {
 	for _, k := range base {
 		if len(now) > 0 && equalKeys(k, now[0]) {
 			now = now[1:]

@@ -79,7 +79,6 @@ type Log struct {
 	position []byte // reused
 	state    []byte // not reused, because it is rare and can have megabytes
 	records  []Record
-	keys     [2][]byte
 }
 
 // NewLog returns a Log that continues after last, which is the result of Load or a first start's initial
@@ -101,7 +100,6 @@ func NewLog(last Checkpoint) *Log {
 		maxDelta:    DefaultMaxDelta,
 		maxAge:      DefaultMaxAge,
 		maxCarried:  DefaultMaxCarried,
-		keys:        [2][]byte{[]byte(KeyState), []byte(KeyPosition)},
 	}
 	l.delta = Delta{Partitions: make(map[string]int32), Tables: make(map[uint32]*TableDelta),
 		Trees: make(map[uint32]Tree), Members: make(map[string]Member), Schemas: Schemas{}}
@@ -182,9 +180,9 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 		l.state = encodeState(make([]byte, 0, tableBytes*len(members)), l.counts, l.keyCounts, l.tables.whole(),
 			l.trees.whole(), members, l.schemas.whole(), l.sentBindings, l.producers, l.postponed)
 		l.position, l.deltaBytes = encodePosition(l.position[:0], c, StateInSameTxn, nil)
-		l.records = append(l.records, Record{Key: l.keys[0], Value: l.state})
+		l.records = append(l.records, Record{Key: []byte(KeyState), Value: l.state})
 	}
-	l.records = append(l.records, Record{Key: l.keys[1], Value: l.position})
+	l.records = append(l.records, Record{Key: []byte(KeyPosition), Value: l.position})
 	return l.records, nil
 }
 

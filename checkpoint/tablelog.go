@@ -7,7 +7,6 @@ type tableLog struct {
 	tables  map[uint32]*loggedTable // as committed
 	changed map[uint32]struct{}     // those that differ from the state record
 	staged  map[uint32]*loggedTable // of the current transaction
-	free    []*loggedTable
 }
 
 // loggedTable is the state of one table in a tableLog.
@@ -19,21 +18,17 @@ type loggedTable struct {
 	base  [][]string // Again in the state record; never altered
 }
 
-// set stores p. base is the Again list in the state record. It copies what the caller might modify.
-func (t *loggedTable) set(p TableProgress, base [][]string) {
-	ranges, read := t.now.Ranges[:0], t.now.AgainRead[:0]
-	t.base, t.again = base, nil
-	t.now.TableProgress = p
-	t.now.Ranges, t.now.Pages = append(ranges, p.Ranges...), slices.Clone(p.Pages)
-	if len(p.Again) > 0 {
-		t.again = slices.Clone(p.Again)
-	}
-	t.now.AgainRead, t.now.Again = diffAgain(read, base, t.again)
+// newLoggedTable stores p. base is the Again list in the state record. It copies what the caller might modify.
+func newLoggedTable(p TableProgress, base [][]string) *loggedTable {
+	t := &loggedTable{now: TableDelta{TableProgress: p}, again: slices.Clone(p.Again), base: base}
+	t.now.Ranges, t.now.Pages = slices.Clone(p.Ranges), slices.Clone(p.Pages)
+	t.now.AgainRead, t.now.Again = diffAgain(base, t.again)
+	return t
 }
 
 // rebase records that the state record is up to date for t.
 func (t *loggedTable) rebase() {
-	t.base, t.now.Again, t.now.AgainRead = t.again, nil, t.now.AgainRead[:0]
+	t.base, t.now.Again, t.now.AgainRead = t.again, nil, nil
 }
 
 func newTableLog(tables map[uint32]TableProgress) tableLog {
@@ -43,32 +38,20 @@ func newTableLog(tables map[uint32]TableProgress) tableLog {
 		staged:  make(map[uint32]*loggedTable),
 	}
 	for oid, p := range tables {
-		t := new(loggedTable)
-		t.set(p, nil)
-		l.tables[oid] = t
+		l.tables[oid] = newLoggedTable(p, nil)
 	}
 	return l
 }
 
 // stage stores the tables that a transaction changes, and discards those of an aborted one.
 func (l *tableLog) stage(tables map[uint32]TableProgress) {
-	for oid, t := range l.staged {
-		delete(l.staged, oid)
-		l.free = append(l.free, t)
-	}
+	clear(l.staged)
 	for oid, p := range tables {
 		var base [][]string
 		if old := l.tables[oid]; old != nil {
 			base = old.base
 		}
-		var t *loggedTable
-		if n := len(l.free); n > 0 {
-			t, l.free = l.free[n-1], l.free[:n-1]
-		} else {
-			t = new(loggedTable)
-		}
-		t.set(p, base)
-		l.staged[oid] = t
+		l.staged[oid] = newLoggedTable(p, base)
 	}
 }
 
@@ -117,14 +100,10 @@ func (l *tableLog) whole() map[uint32]*TableDelta {
 // commit applies the staged tables. state is true if the transaction wrote a state record.
 func (l *tableLog) commit(state bool) {
 	for oid, t := range l.staged {
-		if old := l.tables[oid]; old != nil {
-			l.free = append(l.free, old)
-		}
 		l.tables[oid] = t
 		l.changed[oid] = struct{}{}
-		delete(l.staged, oid)
 	}
-	l.free = l.free[:min(len(l.free), DefaultMaxDelta)]
+	clear(l.staged)
 	if !state {
 		return
 	}
