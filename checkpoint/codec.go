@@ -5,6 +5,7 @@ import (
 	"encoding/json/v2"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -60,7 +61,7 @@ type positionRecord struct {
 	Replay        *Replay       `json:"replay,omitzero"`
 	Undelivered   rawJSON       `json:"undelivered,omitzero"`
 	After         *After        `json:"after,omitzero"`
-	Delta         *deltaRecord  `json:",embed"`
+	Delta         *deltaRecord  `json:",embed"` // only for decoding; see encodeDelta
 }
 
 type cutRecord struct {
@@ -106,12 +107,24 @@ type stateRecord struct {
 // c.Partitions, c.Tables, c.Trees and c.Members are not included. They are in the state record at stateOffset (or
 // StateInSameTxn). delta, which may be nil, holds the changes since that record.
 func EncodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) []byte {
-	dst, _ = encodePosition(dst, c, stateOffset, delta)
-	return dst
+	return encodePosition(dst, c, stateOffset, encodeDelta(nil, delta))
 }
 
-// encodePosition also returns the size of the delta.
-func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) (_ []byte, deltaBytes int) {
+// encodeDelta appends the fields of d, each after a comma. A Log needs their size, and can use them more than once.
+func encodeDelta(dst []byte, d *Delta) []byte {
+	if d.IsZero() {
+		return dst
+	}
+	start := len(dst)
+	dst = encode(dst, &deltaRecord{
+		Partitions: d.Partitions, Tables: d.Tables, Trees: d.Trees, Members: memberRecords(d.Members), Schemas: d.Schemas,
+	})
+	dst[start] = ',' // {a,b} becomes ,a,b
+	return dst[:len(dst)-1]
+}
+
+// encodePosition takes the delta from encodeDelta.
+func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta []byte) []byte {
 	p := &c.Position
 	r := positionRecord{
 		Version: formatVersion, LSN: p.LSN, CommitLSN: p.CommitLSN, CommitTime: p.CommitTime, Source: c.Source,
@@ -126,17 +139,7 @@ func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) 
 		r.Anchor = anchorRecord{LSN: c.Anchor.LSN, At: &c.Anchor.At}
 	}
 	dst = encode(dst, &r)
-	if delta.IsZero() {
-		return dst, 0
-	}
-	// The delta is encoded by itself, to learn its size. A comma then joins the two objects: {a}{b} becomes {a,b}.
-	size := len(dst)
-	dst = encode(dst[:size-1], &deltaRecord{
-		Partitions: delta.Partitions,
-		Tables:     delta.Tables, Trees: delta.Trees, Members: memberRecords(delta.Members), Schemas: delta.Schemas,
-	})
-	dst[size-1] = ','
-	return dst, len(dst) - size
+	return slices.Insert(dst, len(dst)-1, delta...) // before the closing brace
 }
 
 // EncodeState appends the state record of c to dst: its Partitions, KeyPartitions, Tables, Trees, Members, Schemas,

@@ -72,6 +72,10 @@ type Log struct {
 	sentBindings *Bindings
 	sentDelta    map[string]int32 // the part of delta.Partitions that the state record holds
 
+	// With many tables, thousands of transactions in a row can carry the same delta, so it is encoded only once.
+	encodedDelta   []byte
+	isDeltaEncoded bool // encodedDelta is right for a transaction that changes no table
+
 	maxDelta   int
 	maxAge     int
 	maxCarried int
@@ -119,6 +123,7 @@ func (l *Log) SetPartitions(topic string, count int32) (old int32) {
 	}
 	l.counts[topic] = count
 	l.delta.Partitions[topic] = count
+	l.isDeltaEncoded = false
 	return old
 }
 
@@ -157,6 +162,10 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 			c.Position, l.last, ErrInvariant)
 	}
 	l.pending, l.sentBindings = c.Position, cmp.Or(c.Bindings, l.bindings)
+	changesTables := len(c.Tables)+len(c.Trees)+len(c.Members)+len(c.Schemas) > 0
+	if changesTables {
+		l.isDeltaEncoded = false
+	}
 	l.tables.stage(c.Tables)
 	l.tables.delta(l.delta.Tables)
 	l.trees.stage(c.Trees, l.delta.Trees)
@@ -171,7 +180,11 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 	}
 	removes := l.forgetRemoved(c.Members) // a delta cannot express that
 	if l.sentState = removes || l.mustWriteState(); !l.sentState {
-		l.position, l.deltaBytes = encodePosition(l.position[:0], c, l.stateOffset, &l.delta)
+		if !l.isDeltaEncoded {
+			l.encodedDelta = encodeDelta(l.encodedDelta[:0], &l.delta)
+			l.isDeltaEncoded = !changesTables // an abort would discard those changes
+		}
+		l.position, l.deltaBytes = encodePosition(l.position[:0], c, l.stateOffset, l.encodedDelta), len(l.encodedDelta)
 		l.sentState = l.stateDue()
 	}
 	if l.sentState {
@@ -179,7 +192,7 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 		members := l.members.whole()
 		l.state = encodeState(make([]byte, 0, tableBytes*len(members)), l.counts, l.keyCounts, l.tables.whole(),
 			l.trees.whole(), members, l.schemas.whole(), l.sentBindings, l.producers, l.postponed)
-		l.position, l.deltaBytes = encodePosition(l.position[:0], c, StateInSameTxn, nil)
+		l.position, l.deltaBytes = encodePosition(l.position[:0], c, StateInSameTxn, nil), 0
 		l.records = append(l.records, Record{Key: []byte(KeyState), Value: l.state})
 	}
 	l.records = append(l.records, Record{Key: []byte(KeyPosition), Value: l.position})
@@ -240,4 +253,5 @@ func (l *Log) Committed(stateOffset int64) {
 	}
 	l.stateOffset, l.stateBytes, l.age, l.carried = stateOffset, len(l.state), 0, 0
 	l.sentState, l.sentDelta, l.state, l.stateChanged = false, nil, nil, false
+	l.isDeltaEncoded = false
 }

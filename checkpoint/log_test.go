@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -502,6 +503,47 @@ func TestLogRecordsAllocatesLittleHoweverManyTablesThereAre(t *testing.T) {
 		if n := testing.AllocsPerRun(100, transaction); n > limit {
 			t.Errorf("%d tables: %v allocations, want at most %d", tables, n, limit)
 		}
+	}
+}
+
+func TestLogNeverReusesAnOutdatedDelta(t *testing.T) {
+	f := filler{rand.New(rand.NewPCG(1, 0))}
+	l, reused := NewLog(Checkpoint{}), 0
+	for i := range 2000 {
+		var c Checkpoint
+		switch f.IntN(12) {
+		case 0:
+			c.Tables = map[uint32]TableProgress{1: step(1, i)}
+		case 1:
+			c.Trees = map[uint32]Tree{1: {2: {Link: uint32(i)}}}
+		case 2:
+			c.Members = map[string]Member{"s.t": {OID: uint32(i % 5)}} // 0 removes it
+		case 3:
+			c.Schemas = Schemas{"s.t": {{Name: f.name()}}}
+		case 4:
+			l.SetPartitions("t", int32(i+1))
+		case 5:
+			l.SetProducer(int64(i)) // causes a state record
+		}
+		wasEncoded := l.isDeltaEncoded
+		records, err := l.Records(&c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(records) == 1 {
+			if want := EncodePosition(nil, &c, l.stateOffset, &l.delta); string(records[0].Value) != string(want) {
+				t.Fatalf("transaction %d writes %s, want %s", i, records[0].Value, want)
+			}
+			if wasEncoded && l.isDeltaEncoded && l.deltaBytes > 0 {
+				reused++
+			}
+		}
+		if isAborted := f.IntN(4) == 0; !isAborted {
+			l.Committed(int64(i))
+		}
+	}
+	if reused == 0 {
+		t.Error("no delta was reused")
 	}
 }
 
