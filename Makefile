@@ -236,13 +236,9 @@ alerts: ## check and test the Prometheus rules (needs promtool)
 		promtool check rules deploy/alerts/*.yaml; promtool test rules deploy/alerts/test/*.yaml; \
 	else echo "alerts: NOT RUN, promtool is missing: apt-get install prometheus"; [ "$$WALRELAY_REQUIRE_REAL" != 1 ]; fi
 
-.PHONY: page drill
+.PHONY: page
 page: check-go ## test the status page in headless Chromium; SCREENSHOTS=/absolute/dir saves pictures
 	go test -count 1 $(TESTFLAGS) -tags browser ./internal/relay/admin -run TestInBrowser
-
-drill: check-go ## practice being on call (internal/dev/drill/README.md; needs Linux, Java, Maven and Prometheus)
-	go build -o bin/ ./cmd/walrelay ./internal/dev/drill
-	bin/drill run
 
 # -mod=mod keeps the test module in sync with the main go.mod.
 chart: check-go ## render the Helm chart and decode every object strictly; the first run compiles for minutes

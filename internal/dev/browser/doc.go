@@ -1,2 +1,2 @@
-// Package browser drives one tab of a headless Chromium through the DevTools protocol, for tests and the drill.
+// Package browser drives one tab of a headless Chromium through the DevTools protocol, for tests.
 package browser
