@@ -146,11 +146,21 @@ func (o *pgOptions) server(t testing.TB) (*pgserver.Server, error) {
 	start := func() (*pgserver.Server, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 		defer cancel()
-		// Autovacuum would take locks and xids, and write WAL, at moments that no test controls.
-		settings := map[string]string{"autovacuum": "off"}
+		settings := map[string]string{
+			// Autovacuum would take locks and xids, and write WAL, at moments that no test controls.
+			"autovacuum": "off",
+			// By default, each new WAL file is first filled with 16 MB of zeros.
+			"wal_init_zero": "off",
+			// With the default, a killed server leaves files in /dev/shm, outside of its own directory.
+			"dynamic_shared_memory_type": "mmap",
+		}
 		maps.Copy(settings, o.settings)
+		dir, err := serverDir()
+		if err != nil {
+			return nil, err
+		}
 		return pgsetup.StartCopy(ctx, template, pgserver.Options{
-			Major: o.major, Release: o.release, Settings: settings, Fsync: o.fsync,
+			Major: o.major, Release: o.release, Dir: dir, Settings: settings, Fsync: o.fsync,
 		})
 	}
 	if !o.dedicated {
