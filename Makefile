@@ -56,7 +56,7 @@ $(GOTESTSUM): | check-go
 
 # Jobs that start side by side would each compile the same packages. With an empty cache, the compiler also spends much
 # of its time collecting garbage; the tests must not inherit that setting.
-.PHONY: compile-tests test-all test-rest
+.PHONY: area compile-tests test-all test-extended test-rest
 compile-tests: check-go $(GOTESTSUM)
 	@echo "compiling the tests; the first time takes minutes"
 	@GOGC=400 go list -test -export -f '{{/* only compile */}}' ./...
@@ -64,11 +64,19 @@ compile-tests: check-go $(GOTESTSUM)
 test: compile-tests ## test every package, and the main job on real PostgreSQL; about five minutes, and needs only Go
 	@$(tests) quick
 
-test-rest: compile-tests ## run the Go tests that "make test" leaves out, also on real Kafka (needs Java 25 and Maven)
+test-rest: compile-tests ## run the Go tests that "test" and "test-extended" leave out, also on real Kafka (needs Java 25 and Maven)
 	@$(has_java) || { $(no_java); exit 1; }
 	@$(tests) rest
 
-test-all: test test-rest alerts page example migrations year-short chart ## run all tests (CONTRIBUTING.md lists what they need)
+test-extended: compile-tests ## run the slow variants of rare situations, also on real Kafka (needs Java 25 and Maven)
+	@$(has_java) || { $(no_java); exit 1; }
+	@$(tests) extended
+
+area: export E2E_AREA := $(value AREA)
+area: check-go $(GOTESTSUM) ## run the end-to-end tests of one area, such as AREA=outbox; without AREA, list the areas
+	@$(tests) area "$$E2E_AREA"
+
+test-all: test test-rest alerts page example migrations year-short chart test-extended ## run all tests (CONTRIBUTING.md lists what they need)
 
 .PHONY: steady repeat-failed releases
 # These reach the command through the environment, so that the shell does not interpret a pattern.
@@ -78,7 +86,7 @@ steady: check-go ## run each new or changed test 20 times, idle and under load; 
 	go run ./internal/dev/steady -base "$$STEADY_BASE" -run "$$STEADY_TESTS" -count $(or $(COUNT),20) -parallel $(PARALLEL)
 
 RESULTS ?= bin/tests/*.json
-repeat-failed: check-go ## repeat each test that failed in test or test-rest alone, and say "flaky" or "always"
+repeat-failed: check-go ## repeat each test that failed in test, test-rest, test-extended or area alone, and say "flaky" or "always"
 	@go run ./internal/dev/steady -limit $(or $(LIMIT),10m) $(RESULTS)
 
 releases: check-go ## build the last release, which tests upgrade from; otherwise the tests build it

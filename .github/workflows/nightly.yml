@@ -4,6 +4,24 @@ on:
   workflow_dispatch:
 permissions: {contents: read}
 jobs:
+  # The slow variants of rare situations, the race detector, the fuzzers, and the vulnerabilities that are known today.
+  extended:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0} # the upgrade tests build the last release
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.27.x", check-latest: true}
+      - uses: actions/setup-java@v4
+        with: {distribution: temurin, java-version: "25"}
+      - name: promtool, which the step "tools" asks for
+        run: sudo apt-get update -q && sudo apt-get install -yq --no-install-recommends prometheus
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/walrelay
+          key: servers-extended-${{ hashFiles('go.sum', 'internal/dev/kafkaserver/pom.xml') }}
+      - run: bash .ci/run extended
   # Draws worlds that no earlier run has seen. A failed one is in the artifact, and -case runs it again.
   torture:
     runs-on: ubuntu-latest

@@ -8,7 +8,7 @@ permissions: {contents: write, packages: write}
 jobs:
   release:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 240 # both parts of CI, with empty caches, and then the builds
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}

@@ -1,2 +1,2 @@
-// Package ci tests the script .ci/run, with stand-ins for make and the other programs.
+// Package ci tests the scripts .ci/run and .ci/tests, with stand-ins for make and the other programs.
 package ci
