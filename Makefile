@@ -248,9 +248,10 @@ alerts: ## check and test the Prometheus rules (needs promtool)
 page: check-go ## test the status page in headless Chromium; SCREENSHOTS=/absolute/dir saves pictures
 	go test -count 1 $(TESTFLAGS) -tags browser ./internal/relay/admin -run TestInBrowser
 
-# -mod=mod keeps the test module in sync with the main go.mod.
+# -mod=mod keeps the test module in sync with the main go.mod. Helm imports 250 packages of Kubernetes, of which the
+# tests run little, so they are compiled without optimizations.
 chart: check-go ## render the Helm chart and decode every object strictly; the first run compiles for minutes
-	cd deploy/helm/test && go test -mod=mod $(TESTFLAGS) -timeout $(TEST_TIMEOUT) .
+	cd deploy/helm/test && go test -mod=mod -gcflags 'k8s.io/...=-N -l -dwarf=false' $(TESTFLAGS) -timeout $(TEST_TIMEOUT) .
 	[ "$$WALRELAY_REQUIRE_REAL" = 1 ] || deploy/helm/test/install # into a real kube-apiserver, but not in CI
 
 vuln: check-go ## check for known vulnerabilities
