@@ -58,34 +58,47 @@ const afterBad = "event_type = 'bad type'"
 func TestOutboxRowsAreMarkedInEachKindOfColumn(t *testing.T) {
 	t.Parallel()
 	const columns = "event_id uuid NOT NULL DEFAULT gen_random_uuid(), event_type text, payload jsonb"
-	for name, tt := range map[string]struct{ table, unmarked, marked string }{
-		"published_at":       {"id bigserial PRIMARY KEY, published_at timestamptz, status text DEFAULT 'pending', " + columns, "published_at IS NULL", "published_at <= now() AND status = 'pending'"},
-		"status as number":   {"id bigserial PRIMARY KEY, status smallint NOT NULL DEFAULT 0, " + columns, "status <> 1", "status = 1"},
-		"status as text":     {"id bigserial PRIMARY KEY, status varchar(20) DEFAULT 'pending', " + columns, "status <> 'processed'", "status = 'processed'"},
-		"status as an enum":  {"id bigserial PRIMARY KEY, status outbox_status DEFAULT 'pending', " + columns, "status <> 'processed'", "status = 'processed'"},
-		"a key of two parts": {`region text DEFAULT 'e"u\', id bigserial, published_at timestamptz, PRIMARY KEY (region, id), ` + columns, "published_at IS NULL", "published_at IS NOT NULL"},
-		"no key at all":      {"id bigserial, published_at timestamptz, " + columns, "published_at IS NULL", "published_at IS NOT NULL"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			entry := yamlMap{"after": "mark"}
-			if tt.marked == "status = 1" {
-				entry["published"] = markedWithOne
-			}
-			c := newMarkingScenario(t, "CREATE TYPE outbox_status AS ENUM ('pending', 'processed'); CREATE TABLE outbox ("+tt.table+")", entry)
-			c.allowDeadEvents()
-			c.start()
-			c.pg.Exec(fmt.Sprintf("INSERT INTO outbox (event_type, payload) SELECT CASE WHEN g = 5 THEN 'bad type' ELSE '%s' END, '{}' FROM generate_series(1, 10) g", c.name))
-			c.waitNone("9 rows to be marked", "("+tt.unmarked+") AND NOT "+afterBad)
-			if n := len(c.deliveredIDs()); n != 9 {
-				t.Errorf("%d events, want 9", n)
-			}
-			if got := c.pg.Value("SELECT count(*) FROM outbox WHERE " + tt.marked); got != "9" {
-				t.Errorf("%s rows are marked, want 9", got)
-			}
-			if got := c.pg.Value("SELECT count(*) FROM outbox WHERE " + afterBad + " AND " + tt.unmarked); got != "1" {
-				t.Error("the dead letter's row is marked")
-			}
-		})
+	tables := map[string]struct{ columns, unmarked, marked string }{
+		"by_time":           {"id bigserial PRIMARY KEY, published_at timestamptz, status text DEFAULT 'pending', " + columns, "published_at IS NULL", "published_at <= now() AND status = 'pending'"},
+		"by_number":         {"id bigserial PRIMARY KEY, status smallint NOT NULL DEFAULT 0, " + columns, "status <> 1", "status = 1"},
+		"by_text":           {"id bigserial PRIMARY KEY, status varchar(20) DEFAULT 'pending', " + columns, "status <> 'processed'", "status = 'processed'"},
+		"by_enum":           {"id bigserial PRIMARY KEY, status outbox_status DEFAULT 'pending', " + columns, "status <> 'processed'", "status = 'processed'"},
+		"with_two_part_key": {`region text DEFAULT 'e"u\', id bigserial, published_at timestamptz, PRIMARY KEY (region, id), ` + columns, "published_at IS NULL", "published_at IS NOT NULL"},
+		"without_key":       {"id bigserial, published_at timestamptz, " + columns, "published_at IS NULL", "published_at IS NOT NULL"},
+	}
+	c := newScenario(t)
+	c.allowDeadEvents()
+	c.pg.Exec("CREATE TYPE outbox_status AS ENUM ('pending', 'processed')")
+	var entries []yamlMap
+	for table, tt := range tables {
+		c.pg.Exec("CREATE TABLE " + table + " (" + tt.columns + ")")
+		entry := yamlMap{"table": "public." + table, "topic": "{prefix}.{event_type}", "after": "mark"}
+		if table == "by_number" {
+			entry["published"] = markedWithOne
+		}
+		entries = append(entries, entry)
+	}
+	c.set(yamlMap{"outbox": entries}).start()
+	for table := range tables {
+		c.pg.Exec(fmt.Sprintf("INSERT INTO %s (event_type, payload) SELECT CASE WHEN g = 5 THEN 'bad type' ELSE '%[1]s' END, '{}' FROM generate_series(1, 10) g", table))
+	}
+	log := c.deliveredLog()
+	for table, tt := range tables {
+		count := "SELECT count(*) FROM " + table + " WHERE "
+		c.pg.WaitValue("0", count+"("+tt.unmarked+") AND NOT "+afterBad)
+		events, ids := c.topic(log, c.name+"."+table), map[string]bool{}
+		for _, r := range events {
+			ids[r.Headers["id"]] = true
+		}
+		if len(events) != 9 || len(ids) != 9 {
+			t.Errorf("%s: %d events with %d ids, want 9", table, len(events), len(ids))
+		}
+		if got := c.pg.Value(count + tt.marked); got != "9" {
+			t.Errorf("%s: %s rows are marked, want 9", table, got)
+		}
+		if got := c.pg.Value(count + afterBad + " AND " + tt.unmarked); got != "1" {
+			t.Errorf("%s: the dead letter's row is marked", table)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -11,9 +12,18 @@ import (
 // sent with a different key.
 func TestAnOutboxColumnThatIsNotStreamedIsRefused(t *testing.T) {
 	t.Parallel()
-	generated := func(column string) string {
-		return fmt.Sprintf(`CREATE TABLE ob (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), event_type text DEFAULT 't', n text, %s text GENERATED ALWAYS AS ('x' || n) STORED%s, published_at timestamptz)`,
-			column, map[bool]string{true: "", false: ", payload text"}[column == "payload"])
+	generated := func(columns ...string) string {
+		sql := `CREATE TABLE ob (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), event_type text DEFAULT 't', n text, published_at timestamptz`
+		if !slices.Contains(columns, "payload") {
+			sql += ", payload text"
+		}
+		for _, column := range columns {
+			sql += ", " + column + " text GENERATED ALWAYS AS ('x' || n) STORED"
+		}
+		return sql + ")"
+	}
+	used := func(column, use string) string {
+		return fmt.Sprintf("column %q of outbox table public.ob is used (%s)", column, use)
 	}
 	const plain = `CREATE TABLE ob (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), event_type text DEFAULT 't', aggregate_id text, payload text, tenant text, unused text)`
 	for _, tt := range []struct {
@@ -21,15 +31,12 @@ func TestAnOutboxColumnThatIsNotStreamedIsRefused(t *testing.T) {
 		outbox                   yamlMap
 		says                     []string // none: it is not refused
 	}{
-		{"the key", generated("aggregate_id"), "", nil, []string{`column "aggregate_id"`, "public.ob", "aggregate_id", "plain column"}},
-		{"the payload", generated("payload"), "", nil, []string{`column "payload"`, "(payload)"}},
-		{"a key template's", generated("k"), "", yamlMap{"key": "{k}"}, []string{`column "k"`, "(key)"}},
-		{"a topic template's", generated("k"), "", yamlMap{"topic": "o.{k}"}, []string{`column "k"`, "(topic)"}},
-		{"a route's", generated("k"), "", yamlMap{"route": yamlMap{"by": "k"}}, []string{`column "k"`, "(route)"}},
-		{"a partition's", generated("k"), "", yamlMap{"partition": "k"}, []string{`column "k"`, "(partition)"}},
-		{"a header's", generated("k"), "", yamlMap{"headers": []string{"k:kind"}}, []string{`column "k"`, "(header kind)"}},
-		{"of a list of headers", generated("k"), "", yamlMap{"headers-from": "k"}, []string{`column "k"`, "(headers-from)"}},
-		{"an envelope's", generated("k"), "", yamlMap{"format": "envelope", "envelope": []string{"k"}}, []string{`column "k"`, "(envelope)"}},
+		// One refusal names every such column.
+		{"the key, the payload and a route's", generated("aggregate_id", "payload", "r"), "", yamlMap{"route": yamlMap{"by": "r"}},
+			[]string{`column "aggregate_id" of outbox table public.ob`, "plain column", used("payload", "payload"), used("r", "route")}},
+		{"those of templates, a partition, headers and an envelope", generated("k", "t", "p", "h", "hs", "e"), "",
+			yamlMap{"key": "{k}", "topic": "o.{t}", "partition": "p", "headers": []string{"h:kind"}, "headers-from": "hs", "format": "envelope", "envelope": []string{"e"}},
+			[]string{used("k", "key"), used("t", "topic"), used("p", "partition"), used("h", "header kind"), used("hs", "headers-from"), used("e", "envelope")}},
 		{"one that nothing needs", generated("k"), "", nil, nil},
 		{"one that a column list lacks", plain, "TABLE ob (id, event_type, aggregate_id, tenant, unused)", nil, []string{`column "payload"`, "column list of publication p"}},
 		{"a header's that a column list lacks", plain, "TABLE ob (id, event_type, aggregate_id, payload)", yamlMap{"headers": []string{"tenant"}}, []string{`column "tenant"`, "(header tenant)"}},

@@ -33,32 +33,37 @@ func (c *scenario) setPolling(entry yamlMap) *scenario {
 func TestPollingSupportsEveryKindOfMarkerColumn(t *testing.T) {
 	t.Parallel()
 	const columns = "event_id uuid NOT NULL DEFAULT gen_random_uuid(), event_type text NOT NULL DEFAULT 'e', payload jsonb DEFAULT '{}'"
-	for name, tt := range map[string]struct{ columns, values, left, marked string }{
-		"published_at":      {"published_at timestamptz, status text DEFAULT 'processed'", "(published_at) VALUES (NULL), ('2020-01-01'), ('infinity'), (NULL)", "published_at IS NULL", "published_at > '2021-01-01' AND published_at <= now()"},
-		"status, a number":  {"status smallint DEFAULT 0", "(status) VALUES (0), (1), (0), (NULL)", "status IS DISTINCT FROM 1", "status = 1"},
-		"status, a text":    {"status varchar(9)", "(status) VALUES ('pending'), ('processed'), ('pending'), (NULL)", "status IS DISTINCT FROM 'processed'", "status = 'processed'"},
-		"status, an enum":   {"status st", "(status) VALUES ('pending'), ('processed'), ('pending'), (NULL)", "status IS DISTINCT FROM 'processed'", "status = 'processed'"},
-		"status, a domain":  {"status dom", "(status) VALUES (0), (1), (0), (NULL)", "status IS DISTINCT FROM 1", "status = 1"},
-		"a retry is no bar": {"status int DEFAULT 0, retry_count int DEFAULT 9, next_retry_at timestamptz DEFAULT now() + interval '1 day', last_error text DEFAULT 'x'", "(status) VALUES (0), (1), (0), (0)", "status <> 1", "status = 1"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			entry := yamlMap{}
-			if tt.marked == "status = 1" {
-				entry["published"] = markedWithOne
-			}
-			c := newPollingScenarioOn(t, "CREATE TYPE st AS ENUM ('pending', 'processed', 'failed'); CREATE DOMAIN dom AS int; CREATE TABLE outbox (id bigserial PRIMARY KEY, "+columns+", "+tt.columns+"); INSERT INTO outbox "+tt.values, entry)
-			before := c.pg.Value("SELECT count(*) FROM outbox WHERE " + tt.left)
-			c.catchUp()
-			if left := c.pg.Value("SELECT count(*) FROM outbox WHERE " + tt.left); left != "0" {
-				t.Errorf("%s rows are not marked", left)
-			}
-			if got := len(c.kafka.Committed(t, c.name+".e")); fmt.Sprint(got) != before || got < 2 {
-				t.Errorf("%d events, want the %s that were not marked", got, before)
-			}
-			if c.pg.Value("SELECT count(*) >= $1 FROM outbox WHERE "+tt.marked, before) != "t" {
-				t.Errorf("the marks are %v", c.pg.Query("SELECT * FROM outbox"))
-			}
-		})
+	tables := map[string]struct{ columns, values, left, marked string }{
+		"by_time":      {"published_at timestamptz, status text DEFAULT 'processed'", "(published_at) VALUES (NULL), ('2020-01-01'), ('infinity'), (NULL)", "published_at IS NULL", "published_at > '2021-01-01' AND published_at <= now()"},
+		"by_number":    {"status smallint DEFAULT 0", "(status) VALUES (0), (1), (0), (NULL)", "status IS DISTINCT FROM 1", "status = 1"},
+		"by_text":      {"status varchar(9)", "(status) VALUES ('pending'), ('processed'), ('pending'), (NULL)", "status IS DISTINCT FROM 'processed'", "status = 'processed'"},
+		"by_enum":      {"status st", "(status) VALUES ('pending'), ('processed'), ('pending'), (NULL)", "status IS DISTINCT FROM 'processed'", "status = 'processed'"},
+		"by_domain":    {"status dom", "(status) VALUES (0), (1), (0), (NULL)", "status IS DISTINCT FROM 1", "status = 1"},
+		"with_retries": {"status int DEFAULT 0, retry_count int DEFAULT 9, next_retry_at timestamptz DEFAULT now() + interval '1 day', last_error text DEFAULT 'x'", "(status) VALUES (0), (1), (0), (0)", "status <> 1", "status = 1"},
+	}
+	c := newPollingScenarioOn(t, "CREATE TYPE st AS ENUM ('pending', 'processed', 'failed'); CREATE DOMAIN dom AS int", nil)
+	var entries []yamlMap
+	before := map[string]string{}
+	for table, tt := range tables {
+		c.pg.Exec("CREATE TABLE " + table + " (id bigserial PRIMARY KEY, " + columns + ", " + tt.columns + "); INSERT INTO " + table + " " + tt.values)
+		before[table] = c.pg.Value("SELECT count(*) FROM " + table + " WHERE " + tt.left)
+		entry := yamlMap{"table": "public." + table, "after": "mark", "topic": "{prefix}." + table}
+		if tt.marked == "status = 1" {
+			entry["published"] = markedWithOne
+		}
+		entries = append(entries, entry)
+	}
+	c.set(yamlMap{"outbox": entries}).catchUp()
+	for table, tt := range tables {
+		if left := c.pg.Value("SELECT count(*) FROM " + table + " WHERE " + tt.left); left != "0" {
+			t.Errorf("%s: %s rows are not marked", table, left)
+		}
+		if got := len(c.kafka.Committed(t, c.name+"."+table)); fmt.Sprint(got) != before[table] || got < 2 {
+			t.Errorf("%s: %d events, want the %s that were not marked", table, got, before[table])
+		}
+		if c.pg.Value("SELECT count(*) >= $1 FROM "+table+" WHERE "+tt.marked, before[table]) != "t" {
+			t.Errorf("%s: the marks are %v", table, c.pg.Query("SELECT * FROM "+table))
+		}
 	}
 }
 

@@ -118,11 +118,16 @@ func TestARequestSurvivesAKill(t *testing.T) {
 const snapOutbox = `(id bigserial PRIMARY KEY, event_id uuid NOT NULL DEFAULT gen_random_uuid(), aggregate_id text NOT NULL, event_type text NOT NULL,
 	payload jsonb NOT NULL, created_at timestamptz NOT NULL DEFAULT now()%s)`
 
+// outboxWithBacklog returns the SQL for an outbox table with extra columns and 100 rows.
+func outboxWithBacklog(table, extra string) string {
+	return "CREATE TABLE " + table + " " + fmt.Sprintf(snapOutbox, extra) + "; INSERT INTO " + table +
+		` (aggregate_id, event_type, payload) SELECT 'a' || g % 10, 'x', jsonb_build_object('n', g) FROM generate_series(1, 100) g;`
+}
+
 // newOutboxFixture creates an outbox with 100 events of 10 aggregates. extra defines further columns.
 func newOutboxFixture(t *testing.T, extra string) *snapshotFixture {
 	t.Helper()
-	b := newSnapshotFixture(t, "CREATE TABLE outbox "+fmt.Sprintf(snapOutbox, extra)+`;
-		INSERT INTO outbox (aggregate_id, event_type, payload) SELECT 'a' || g % 10, 'x', jsonb_build_object('n', g) FROM generate_series(1, 100) g`)
+	b := newSnapshotFixture(t, outboxWithBacklog("outbox", extra))
 	b.set("outbox", []map[string]any{{"table": "public.outbox", "topic": b.name + ".events"}})
 	b.set("snapshot.chunk-rows", 7)
 	return b
@@ -134,10 +139,15 @@ func (b *snapshotFixture) setOutbox(key string, value any) {
 
 // events returns the sorted numbers in the payloads. It checks that they increase per key, because the backlog is
 // sent in id order.
-func (b *snapshotFixture) events(log *cdctest.Log) (all []int) {
+func (b *snapshotFixture) events(log *cdctest.Log) []int {
+	b.t.Helper()
+	return b.eventsIn(log, b.name+".events")
+}
+
+func (b *snapshotFixture) eventsIn(log *cdctest.Log, topic string) (all []int) {
 	b.t.Helper()
 	last := map[string]int{}
-	for _, r := range b.topicRecords(log, b.name+".events") {
+	for _, r := range b.topicRecords(log, topic) {
 		text := regexp.MustCompile(`"n": (\d+)`).FindSubmatch(r.Value)
 		if text == nil {
 			b.t.Fatalf("%s is no event of the test: %s", r.Where(), r.Value)
@@ -155,44 +165,53 @@ func (b *snapshotFixture) events(log *cdctest.Log) (all []int) {
 
 func TestAnOutboxBacklogIsSentAsConfigured(t *testing.T) {
 	t.Parallel()
-	marked := ", published_at timestamptz"
-	for _, tt := range []struct {
+	const marked, published = ", published_at timestamptz", "published_at = now()"
+	tables := []struct {
 		name, extra, mode string
-		before            string
+		mark              string // of the first 40 rows
 		want              []int
 	}{
-		{"pending", marked, "pending", "UPDATE outbox SET published_at = now() WHERE id <= 40", append(idRange(41, 100), 101)},
-		{"pending by itself", marked, "", "UPDATE outbox SET published_at = now() WHERE id <= 40", append(idRange(41, 100), 101)},
-		{"pending with a status", ", status text DEFAULT 'new'", "pending", "UPDATE outbox SET status = 'processed' WHERE id <= 40", append(idRange(41, 100), 101)},
-		{"all", "", "all", "", idRange(1, 101)},
-		{"all of a marked one", marked, "all", "UPDATE outbox SET published_at = now() WHERE id <= 40", idRange(1, 101)},
-		{"none", "", "none", "", []int{101}},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
-			b := newOutboxFixture(t, tt.extra)
-			if tt.before != "" {
-				b.pg.Exec(tt.before)
-			}
-			if tt.mode != "" {
-				b.setOutbox("snapshot", tt.mode)
-			}
-			p := b.stream()
-			if tt.mode != "none" {
-				b.waitTable(p, "public.outbox", allRows)
-			}
-			b.pg.Exec(`INSERT INTO outbox (aggregate_id, event_type, payload) VALUES ('a1', 'x', '{"n": 101}')`)
-			if got := b.events(b.deliveredLog(p)); !slices.Equal(got, tt.want) {
-				t.Errorf("events %s, want %s", summarizeIDs(got), summarizeIDs(tt.want))
-			}
-			// A restart repeats nothing.
-			b.stop(p)
-			b.untilCaughtUp()
-			if got := b.events(b.log()); !slices.Equal(got, tt.want) {
-				t.Errorf("events after a restart %s, want %s", summarizeIDs(got), summarizeIDs(tt.want))
-			}
-		})
+		{"pending", marked, "pending", published, idRange(41, 101)},
+		{"pending_by_itself", marked, "", published, idRange(41, 101)},
+		{"pending_with_status", ", status text DEFAULT 'new'", "pending", "status = 'processed'", idRange(41, 101)},
+		{"all_rows", "", "all", "", idRange(1, 101)},
+		{"all_with_marks", marked, "all", published, idRange(1, 101)},
+		{"no_rows", "", "none", "", []int{101}},
 	}
+	var schema string
+	var entries []map[string]any
+	for _, tt := range tables {
+		schema += outboxWithBacklog(tt.name, tt.extra)
+		if tt.mark != "" {
+			schema += "UPDATE " + tt.name + " SET " + tt.mark + " WHERE id <= 40;"
+		}
+		entry := map[string]any{"table": "public." + tt.name, "topic": "{prefix}." + tt.name}
+		if tt.mode != "" {
+			entry["snapshot"] = tt.mode
+		}
+		entries = append(entries, entry)
+	}
+	b := newSnapshotFixture(t, schema)
+	b.set("outbox", entries)
+	b.set("snapshot.chunk-rows", 7)
+	expectEvents := func(when string, log *cdctest.Log) {
+		for _, tt := range tables {
+			if got := b.eventsIn(log, b.name+"."+tt.name); !slices.Equal(got, tt.want) {
+				t.Errorf("%s, %s: events %s, want %s", tt.name, when, summarizeIDs(got), summarizeIDs(tt.want))
+			}
+		}
+	}
+	p := b.stream()
+	for _, tt := range tables {
+		if tt.mode != "none" {
+			b.waitTable(p, "public."+tt.name, allRows)
+		}
+		b.pg.Exec("INSERT INTO " + tt.name + ` (aggregate_id, event_type, payload) VALUES ('a1', 'x', '{"n": 101}')`)
+	}
+	expectEvents("after the read", b.deliveredLog(p))
+	b.stop(p)
+	b.untilCaughtUp()
+	expectEvents("after a restart", b.log())
 }
 
 func TestAnOutboxWithRowsAndNoMarkerIsRefused(t *testing.T) {
