@@ -11,39 +11,54 @@ import (
 // column, and compaction. Either erased data leaves the topic, or check warns.
 func TestTheDefaultsKeepTheirPromisesBesideOtherSettings(t *testing.T) {
 	t.Parallel()
-	const full = "ALTER TABLE t REPLICA IDENTITY FULL;"
-	source := func(key string, value any) yamlMap { return yamlMap{"source": yamlMap{key: value}} }
+	meetTheDefaults(t, map[string]settingBesideDefaults{
+		"nothing": {},
+		"avro":    {registry: "avro"},
+		"full":    {sql: fullIdentityOfT, warning: "last update"},
+	})
+}
+
+//test:extended
+func TestTheDefaultsKeepTheirPromisesBesideRareSettings(t *testing.T) {
+	t.Parallel()
 	mask := func(column string) yamlMap {
-		return source("columns", yamlMap{"public.t": yamlMap{"mask": yamlMap{column: "sha256"}}})
+		return sourceSetting("columns", yamlMap{"public.t": yamlMap{"mask": yamlMap{column: "sha256"}}})
 	}
-	for name, pair := range map[string]struct {
-		config                 yamlMap
-		sql, registry, warning string
-		hidesBody              bool
-	}{
-		"nothing":            {},
-		"skipped deletes":    {config: source("skip", []string{"delete"}), warning: "source.skip"},
-		"skipped updates":    {config: source("skip", []string{"update"}), warning: "source.skip"},
-		"row filter":         {config: source("rows", yamlMap{"public.t": "id < 10"})},
+	meetTheDefaults(t, map[string]settingBesideDefaults{
+		"skipped deletes":    {config: sourceSetting("skip", []string{"delete"}), warning: "source.skip"},
+		"skipped updates":    {config: sourceSetting("skip", []string{"update"}), warning: "source.skip"},
+		"row filter":         {config: sourceSetting("rows", yamlMap{"public.t": "id < 10"})},
 		"masked key":         {config: mask("id")},
 		"masked large value": {config: mask("body"), hidesBody: true},
 		"shared topic":       {config: yamlMap{"topics": yamlMap{"shared": "source-in-key"}}},
-		"avro":               {registry: "avro"},
 		"protobuf":           {registry: "protobuf"},
-		"full":               {sql: full, warning: "last update"},
-		"full and flat":      {sql: full, config: yamlMap{"format": yamlMap{"envelope": false}}},
-		"warehouse": {sql: full, warning: "format.tombstones",
+		"full and flat":      {sql: fullIdentityOfT, config: yamlMap{"format": yamlMap{"envelope": false}}},
+		"warehouse": {sql: fullIdentityOfT, warning: "format.tombstones",
 			config: yamlMap{"format": yamlMap{"envelope": false, "deletes": "rewrite", "tombstones": false}}},
 		"header like a stand-in's": {config: yamlMap{"topics": yamlMap{"overrides": yamlMap{
 			"public.t": yamlMap{"headers": yamlMap{"walrelay-keyless": "id"}},
 		}}}},
-	} {
+	})
+}
+
+const fullIdentityOfT = "ALTER TABLE t REPLICA IDENTITY FULL;"
+
+func sourceSetting(key string, value any) yamlMap { return yamlMap{"source": yamlMap{key: value}} }
+
+type settingBesideDefaults struct {
+	config                 yamlMap
+	sql, registry, warning string
+	hidesBody              bool
+}
+
+func meetTheDefaults(t *testing.T, variants map[string]settingBesideDefaults) {
+	for name, pair := range variants {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newOldRecords(t, "CREATE TABLE t (id int PRIMARY KEY, email text, body text, password text);"+pair.sql+
 				"INSERT INTO t SELECT g, CASE WHEN g < 3 THEN 'erased@' END, "+largeNote+", 'hunter2' "+
 				"FROM unnest('{1,2,3,14}'::int[]) g")
-			c.set(source("columns", yamlMap{"public.t": yamlMap{"include": []string{"*", "unit"}}})).set(pair.config)
+			c.set(sourceSetting("columns", yamlMap{"public.t": yamlMap{"include": []string{"*", "unit"}}})).set(pair.config)
 			if pair.registry != "" {
 				c.set(yamlMap{"format": yamlMap{"key": pair.registry, "value": pair.registry}})
 				c.setRegistry(yamlMap{"url": fakeRegistry(t).URL()})

@@ -47,11 +47,23 @@ const pollingNumbers = `INSERT INTO outbox (aggregate_id, aggregate_seq, event_t
 // The same rows are delivered through the WAL and through polling. The records differ only in their position.
 func TestPollingMakesTheRecordsThatTheWALMakes(t *testing.T) {
 	t.Parallel()
-	for name, tt := range map[string]struct {
-		table, rows string
-		entry       yamlMap
-	}{
+	comparePollingWithTheWAL(t, map[string]polledOutbox{
 		"numeric id, event_id and published_at": {pollingTable, pollingNumbers, yamlMap{}},
+		"Debezium's": {
+			`CREATE TABLE outbox (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), aggregatetype varchar(255) NOT NULL, aggregateid varchar(255) NOT NULL,
+			   type varchar(255) NOT NULL, payload jsonb, tenant char(5), status text)`,
+			`INSERT INTO outbox (aggregatetype, aggregateid, type, payload, tenant) SELECT CASE WHEN g % 10 = 0 THEN 'weird/name' ELSE 'NAME' END, 'o-' || g % 4, 'OrderCreated',
+			   CASE WHEN g % 3 > 0 THEN jsonb_build_object('id', g) END, 'ab' FROM generate_series(1, 60) g`,
+			yamlMap{"json-strings": true, "null-payload": "null", "headers": []string{"type:eventType", "tenant"},
+				"route": yamlMap{"by": "aggregatetype", "regex": "(?<routedByValue>.*)", "replacement": "NAME.$${routedByValue}"}}},
+		"payload, with all that makes headers": {pollingWide, pollingWideRows, yamlMap{"partition": "part", "headers-from": "meta", "headers": []string{"tenant", "amount:sum", "tags", "at"}}},
+	})
+}
+
+//test:extended
+func TestPollingMakesTheRecordsThatTheWALMakesForLessCommonOutboxes(t *testing.T) {
+	t.Parallel()
+	comparePollingWithTheWAL(t, map[string]polledOutbox{
 		"a uuid and a status that is an enum": {
 			`CREATE TYPE st AS ENUM ('pending', 'processed'); CREATE TABLE outbox (id uuid PRIMARY KEY, event_type text, payload jsonb, created_at timestamptz, status st DEFAULT 'pending')`,
 			`INSERT INTO outbox SELECT md5(g::text)::uuid, 'NAME', jsonb_build_object('n', g), CASE WHEN g % 3 > 0 THEN '2026-10-19 09:31:02.114+02'::timestamptz END FROM generate_series(1, 50) g`, yamlMap{}},
@@ -62,21 +74,13 @@ func TestPollingMakesTheRecordsThatTheWALMakes(t *testing.T) {
 			`INSERT INTO outbox (event_id, aggregate_type, aggregate_id, event_type, payload, status, retry_count, next_retry_at)
 			   SELECT 'e-' || g, 'NAME', g % 5, 'OrderPaid', E'{"amountFen": 12800,\n  "amountFen": 12800.0}', (ARRAY[0, 2, 3])[g % 3 + 1], g, now() + interval '1 day' FROM generate_series(1, 40) g`,
 			yamlMap{"published": yamlMap{"column": "status", "value": 1}}},
-		"Debezium's": {
-			`CREATE TABLE outbox (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), aggregatetype varchar(255) NOT NULL, aggregateid varchar(255) NOT NULL,
-			   type varchar(255) NOT NULL, payload jsonb, tenant char(5), status text)`,
-			`INSERT INTO outbox (aggregatetype, aggregateid, type, payload, tenant) SELECT CASE WHEN g % 10 = 0 THEN 'weird/name' ELSE 'NAME' END, 'o-' || g % 4, 'OrderCreated',
-			   CASE WHEN g % 3 > 0 THEN jsonb_build_object('id', g) END, 'ab' FROM generate_series(1, 60) g`,
-			yamlMap{"json-strings": true, "null-payload": "null", "headers": []string{"type:eventType", "tenant"},
-				"route": yamlMap{"by": "aggregatetype", "regex": "(?<routedByValue>.*)", "replacement": "NAME.$${routedByValue}"}}},
-		"payload, with all that makes headers": {pollingWide, pollingWideRows, yamlMap{"partition": "part", "headers-from": "meta", "headers": []string{"tenant", "amount:sum", "tags", "at"}}},
-		"a null payload as null":               {pollingWide, pollingWideRows, yamlMap{"null-payload": "null"}},
-		"envelope":                             {pollingWide, pollingWideRows, yamlMap{"format": "envelope", "envelope": []string{"amount", "tags:labels", "at"}, "headers-from": "meta"}},
-		"payload with members beside it":       {pollingWide, pollingWideRows, yamlMap{"envelope": []string{"amount", "meta"}, "null-payload": "null"}},
-		"CloudEvents, structured":              {pollingWide, pollingWideRows, yamlMap{"format": "cloudevents", "partition": "part"}},
-		"CloudEvents, binary":                  {pollingWide, pollingWideRows, yamlMap{"format": "cloudevents", "cloudevents": "binary", "headers-from": "meta"}},
-		"templates with functions":             {pollingWide, pollingWideRows, yamlMap{"topic": "{prefix}.{event_name|lower}.{event_version|default:none}", "key": "{tenant|default:nobody}-{aggregate_id|replace:o-:order-}"}},
-		"route by a field":                     {pollingWide, pollingWideRows, yamlMap{"route": yamlMap{"by": "event_type", "regex": `(.+)\.(v[0-9]+)`, "replacement": "NAME.$2"}}},
+		"a null payload as null":         {pollingWide, pollingWideRows, yamlMap{"null-payload": "null"}},
+		"envelope":                       {pollingWide, pollingWideRows, yamlMap{"format": "envelope", "envelope": []string{"amount", "tags:labels", "at"}, "headers-from": "meta"}},
+		"payload with members beside it": {pollingWide, pollingWideRows, yamlMap{"envelope": []string{"amount", "meta"}, "null-payload": "null"}},
+		"CloudEvents, structured":        {pollingWide, pollingWideRows, yamlMap{"format": "cloudevents", "partition": "part"}},
+		"CloudEvents, binary":            {pollingWide, pollingWideRows, yamlMap{"format": "cloudevents", "cloudevents": "binary", "headers-from": "meta"}},
+		"templates with functions":       {pollingWide, pollingWideRows, yamlMap{"topic": "{prefix}.{event_name|lower}.{event_version|default:none}", "key": "{tenant|default:nobody}-{aggregate_id|replace:o-:order-}"}},
+		"route by a field":               {pollingWide, pollingWideRows, yamlMap{"route": yamlMap{"by": "event_type", "regex": `(.+)\.(v[0-9]+)`, "replacement": "NAME.$2"}}},
 		"names that are not recognised, and need quotes": {
 			`CREATE SCHEMA "My Schema"; CREATE TABLE "My Schema"."Out Box" ("Row" bigserial PRIMARY KEY, "Event Id" uuid NOT NULL DEFAULT gen_random_uuid(), "Art" text, "Body" bytea, "select" text, "when" timestamp DEFAULT '2026-10-19 09:31:02.5', status varchar(20))`,
 			`INSERT INTO "My Schema"."Out Box" ("Art", "Body", "select") SELECT 'NAME', decode(md5(g::text), 'hex'), 'k' || g % 3 FROM generate_series(1, 30) g`,
@@ -88,7 +92,16 @@ func TestPollingMakesTheRecordsThatTheWALMakes(t *testing.T) {
 			 CREATE TABLE o_0 PARTITION OF outbox FOR VALUES WITH (MODULUS 3, REMAINDER 0); CREATE TABLE o_1 PARTITION OF outbox FOR VALUES WITH (MODULUS 3, REMAINDER 1);
 			 CREATE TABLE o_2 (junk int, LIKE outbox INCLUDING DEFAULTS); ALTER TABLE o_2 DROP COLUMN junk; ALTER TABLE outbox ATTACH PARTITION o_2 FOR VALUES WITH (MODULUS 3, REMAINDER 2)`,
 			pollingNumbers, yamlMap{}},
-	} {
+	})
+}
+
+type polledOutbox struct {
+	table, rows string
+	entry       yamlMap
+}
+
+func comparePollingWithTheWAL(t *testing.T, variants map[string]polledOutbox) {
+	for name, tt := range variants {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newScenario(t)

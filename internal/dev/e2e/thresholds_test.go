@@ -13,19 +13,26 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-var jobSeeds = flag.String("job-seeds", "1-2", "the range of seeds for TestLargeTransactionsArriveAsCommitted")
+var jobSeeds = flag.String("job-seeds", "1-2", "the range of seeds for the random large transactions")
 
 // Each job is one transaction that crosses the thresholds of the server's decoder. The connector is restarted while
 // it is open, and killed inside each kind of its steps.
 func TestLargeTransactionsArriveAsCommitted(t *testing.T) {
 	t.Parallel()
+	runLargeJobs(t, map[string]string{
+		"no abort after a spill":  "default-memory toast savepoint toast-80MB decoded rollback",
+		"a plain job is streamed": "streamed rows copy toast upsert",
+	})
+}
+
+//test:extended
+func TestLargeTransactionsArriveAsCommittedWithRareAndRandomSteps(t *testing.T) {
+	t.Parallel()
 	jobs := map[string]string{
-		"no abort after a spill":    "default-memory toast savepoint toast-80MB decoded rollback",
 		"no abort after a restart":  "savepoint message rows rows decoded restart rows decoded rollback",
 		"DDL during a rollback":     "stop savepoint unpublished ddl unpublished rollback",
 		"messages between rows":     "rows subtransactions",
 		"the publication changes":   "whole join leave copy truncate upsert",
-		"a plain job is streamed":   "streamed rows copy toast upsert",
 		"a filter changes (on 15+)": "whole filter rows",
 	}
 	var first, last uint64
@@ -35,6 +42,10 @@ func TestLargeTransactionsArriveAsCommitted(t *testing.T) {
 	for seed := first; seed <= last; seed++ {
 		jobs[fmt.Sprint("seed ", seed)] = drawJob(rand.New(rand.NewPCG(seed, 41)))
 	}
+	runLargeJobs(t, jobs)
+}
+
+func runLargeJobs(t *testing.T, jobs map[string]string) {
 	harness.EachMajor(t, func(t *testing.T, major int) {
 		for name, steps := range jobs {
 			if major < 15 {

@@ -88,11 +88,18 @@ func formStep(ctx context.Context, conn *pgx.Conn, session, i int) error {
 
 // For every kind of table and record format, verify first finds nothing, and then the one value changed in each
 // topic.
-func TestVerifyOfEveryForm(t *testing.T) {
+func TestVerifyOfEveryTableInCommonFormats(t *testing.T) {
 	t.Parallel()
-	for name, settings := range map[string]map[string]any{
-		"plain":         {},
-		"debezium":      {"format.types": "debezium", "format.debezium.schemas-enable": true},
+	verifyEveryTable(t, map[string]map[string]any{
+		"plain":    {},
+		"debezium": {"format.types": "debezium", "format.debezium.schemas-enable": true},
+	})
+}
+
+//test:extended
+func TestVerifyOfEveryTableInLessCommonFormats(t *testing.T) {
+	t.Parallel()
+	verifyEveryTable(t, map[string]map[string]any{
 		"no schema":     {"format.types": "debezium", "format.debezium.schemas-enable": false},
 		"marker":        {"format.toast": "marker"},
 		"bare":          {"format.envelope": false},
@@ -103,7 +110,11 @@ func TestVerifyOfEveryForm(t *testing.T) {
 			"public.types": map[string]any{"exclude": []string{"b"}, "mask": map[string]any{"u": "sha256", "n": "null"}},
 			"public.whole": map[string]any{"exclude": []string{"big"}},
 		}},
-	} {
+	})
+}
+
+func verifyEveryTable(t *testing.T, variants map[string]map[string]any) {
+	for name, settings := range variants {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			limitWriteHeavy(t)

@@ -26,26 +26,39 @@ const eventsTable = `CREATE TABLE outbox (event_id text, event_type text, schema
 const eventSQL = `INSERT INTO outbox (event_id, event_type, schema_version, producer, aggregate_type, aggregate_id, aggregate_seq, payload, part, meta)
   VALUES ($1::text || '-' || $2::int, 'paid', 1, 'shop', 'order', $1, $2, CASE WHEN $2 % 7 > 0 THEN json_build_object('n', $2) END, $2 % 3, jsonb_build_object('h', $2))`
 
-// TestVerifyOfEveryKindOfOutbox expects no findings for correct data, and expects injected faults to be found.
-func TestVerifyOfEveryKindOfOutbox(t *testing.T) {
+// Verify has no findings for correct data, and finds injected faults.
+func TestVerifyOfCommonOutboxes(t *testing.T) {
+	t.Parallel()
+	verifyOutboxes(t, map[string]outboxKind{
+		"payload": {"", map[string]any{}},
+		"mark":    {fmt.Sprintf(eventsTable, ", PRIMARY KEY (event_id)", ""), map[string]any{"after": "mark"}},
+	})
+}
+
+//test:extended
+func TestVerifyOfLessCommonOutboxes(t *testing.T) {
 	t.Parallel()
 	partitioned := fmt.Sprintf(eventsTable, "", " PARTITION BY HASH (event_id)") +
 		`CREATE TABLE outbox_0 PARTITION OF outbox FOR VALUES WITH (MODULUS 2, REMAINDER 0); CREATE TABLE outbox_1 PARTITION OF outbox FOR VALUES WITH (MODULUS 2, REMAINDER 1)`
-	for name, c := range map[string]struct {
-		table string
-		entry map[string]any
-	}{
-		"payload":      {"", map[string]any{}},
+	verifyOutboxes(t, map[string]outboxKind{
 		"envelope":     {"", map[string]any{"format": "envelope"}},
 		"structured":   {"", map[string]any{"format": "cloudevents"}},
 		"binary":       {"", map[string]any{"format": "cloudevents", "cloudevents": "binary"}},
 		"json strings": {"", map[string]any{"json-strings": true, "null-payload": "null"}},
 		"route":        {"", map[string]any{"topic": nil, "route": map[string]any{"by": "event_type", "regex": "p(.*)", "replacement": "NAME.events"}}},
 		"partition":    {"", map[string]any{"partition": "part", "headers-from": "meta"}},
-		"mark":         {fmt.Sprintf(eventsTable, ", PRIMARY KEY (event_id)", ""), map[string]any{"after": "mark"}},
 		"delete":       {fmt.Sprintf(eventsTable, ", PRIMARY KEY (event_id)", ""), map[string]any{"after": "delete"}},
 		"partitioned":  {partitioned, map[string]any{}},
-	} {
+	})
+}
+
+type outboxKind struct {
+	table string
+	entry map[string]any
+}
+
+func verifyOutboxes(t *testing.T, variants map[string]outboxKind) {
+	for name, c := range variants {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			table := c.table

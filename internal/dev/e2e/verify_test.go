@@ -227,14 +227,25 @@ func verifyStep(ctx context.Context, conn *pgx.Conn, session, i int) error {
 // TestVerifyFindsNothingUnderLiveWrites runs verify repeatedly during writes.
 func TestVerifyFindsNothingUnderLiveWrites(t *testing.T) {
 	t.Parallel()
-	for name, settings := range map[string]map[string]any{
-		"plain":    {},
+	verifyUnderLiveWrites(t, map[string]map[string]any{
+		"plain": {},
+	})
+}
+
+//test:extended
+func TestVerifyFindsNothingUnderLiveWritesWithOtherSettings(t *testing.T) {
+	t.Parallel()
+	verifyUnderLiveWrites(t, map[string]map[string]any{
 		"debezium": {"format.types": "debezium", "format.debezium.schemas-enable": true, "format.debezium.truncates": "per-partition"},
 		"marker":   {"format.toast": "marker"},
 		"bare":     {"format.envelope": false},
 		"masked":   {"source.columns": map[string]any{"public.t": map[string]any{"mask": map[string]any{"v": "sha256"}, "exclude": []string{"big"}}}},
 		"compact":  {"topics.config": map[string]any{"cleanup.policy": "compact"}},
-	} {
+	})
+}
+
+func verifyUnderLiveWrites(t *testing.T, variants map[string]map[string]any) {
+	for name, settings := range variants {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			limitWriteHeavy(t)
