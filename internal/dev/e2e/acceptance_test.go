@@ -83,6 +83,7 @@ func trialID(t *testing.T, text string) string {
 }
 
 //test:real-kafka
+//test:extended
 func TestAcceptancePassesOnRentedServersAndLeavesNothing(t *testing.T) {
 	t.Parallel()
 	w := startAcceptanceWorld(t)
@@ -103,6 +104,7 @@ func TestAcceptancePassesOnRentedServersAndLeavesNothing(t *testing.T) {
 	w.requireNoTopics(trialID(t, report))
 }
 
+//test:extended
 func TestAcceptanceNamesMissingACLsAndCleansUp(t *testing.T) {
 	t.Parallel()
 	w := startAcceptanceWorld(t)
@@ -116,6 +118,7 @@ func TestAcceptanceNamesMissingACLsAndCleansUp(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAnEndedAcceptanceTrialIsRemoved(t *testing.T) {
 	t.Parallel()
 	for _, signal := range []os.Signal{os.Interrupt, os.Kill} {

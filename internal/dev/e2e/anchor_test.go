@@ -121,6 +121,8 @@ func TestAnchorIsRecreatedAboveMaxRetainedWAL(t *testing.T) {
 }
 
 // A stalled replay holds the anchor slot in place until the server nears its WAL retention limit.
+//
+//test:extended
 func TestAnchorIsRecreatedNearMaxSlotWALKeepSize(t *testing.T) {
 	t.Parallel()
 	c, gate := newGatedScenario(t, harness.Dedicated(), harness.Setting("max_slot_wal_keep_size", "96MB"))
@@ -337,6 +339,7 @@ func TestResumeRequiresTheOriginalArguments(t *testing.T) {
 	c.expectNoWarnings()
 }
 
+//test:extended
 func TestResumeIsRefusedWhenTheAnchorHasPassed(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)

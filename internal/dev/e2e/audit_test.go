@@ -160,6 +160,7 @@ INSERT INTO users VALUES ('ada@example.com')`)
 	b.expectRepairs(b.topic("expiring"))
 }
 
+//test:extended
 func TestWithoutSnapshotsARepairNeedsARequestAndKeepsUnpublishedDeletes(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `
@@ -189,6 +190,7 @@ CREATE PUBLICATION archive FOR TABLE t WITH (publish = 'insert, update')`)
 	}
 }
 
+//test:extended
 func TestAcceptedDuplicatesStayAcceptedAndLaterOnesDiffer(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, v text)`)

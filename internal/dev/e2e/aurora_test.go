@@ -46,6 +46,7 @@ func TestALostSlotIsRecoveredOnAurora(t *testing.T) {
 	b.wantEvents("1 2")
 }
 
+//test:extended
 func TestAPromotedServerThatRefusesLikeAuroraIsRecoveredWithoutAPerson(t *testing.T) {
 	t.Parallel()
 	b := newBank(t, harness.Dedicated())
@@ -71,6 +72,8 @@ func TestAPromotedServerThatRefusesLikeAuroraIsRecoveredWithoutAPerson(t *testin
 
 // Without an anchor slot or the end of a recovery, nothing shows that the slot was restored with the disk. It has events
 // that are delivered already, so recover must not continue there.
+//
+//test:extended
 func TestARestoredSlotRepeatsNoEventOnAurora(t *testing.T) {
 	t.Parallel()
 	b := newBank(t, harness.Dedicated())

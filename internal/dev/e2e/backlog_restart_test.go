@@ -49,6 +49,7 @@ func TestTheRunAfterABacklogDoesNotDecodeItAgain(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAStandbyInstanceTakesOverAtEachStepAfterABacklog(t *testing.T) {
 	t.Parallel()
 	for _, step := range []testhook.Step{testhook.BacklogClosed, testhook.RestartMoved} {

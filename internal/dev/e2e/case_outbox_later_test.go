@@ -74,6 +74,8 @@ func (c *scenario) expectEachEventOnce(last int) {
 
 // Each past leaves the rows 1 and 2 in a table without an entry, and the connector stopped. The server then sends the
 // delivered inserts again, which must not count as events.
+//
+//test:extended
 func TestATableGetsItsOutboxEntryLater(t *testing.T) {
 	t.Parallel()
 	beforeAnyPoll := func(c *scenario, ddl string) {
@@ -151,6 +153,7 @@ func TestATableGetsItsOutboxEntryLater(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestATableIsRenamedToTheNameOfAnOutbox(t *testing.T) {
 	t.Parallel()
 	for name, table := range map[string]struct{ selected, unread bool }{
@@ -188,6 +191,8 @@ func TestATableIsRenamedToTheNameOfAnOutbox(t *testing.T) {
 }
 
 // With after: keep, nothing shows which rows were sent while the table was an outbox before.
+//
+//test:extended
 func TestAFormerOutboxThatWasExcludedRepeatsNoEvent(t *testing.T) {
 	t.Parallel()
 	c := newScenarioWithoutOutbox(t).setAfter(yamlMap{"after": "keep"})
@@ -213,6 +218,8 @@ func (c *scenario) expectMissingEventsWarning(want bool) {
 }
 
 // An existing publication sends the inserts of an outbox that the role may not read yet.
+//
+//test:extended
 func TestAnOutboxThatAwaitsItsGrantRepeatsNoEvent(t *testing.T) {
 	t.Parallel()
 	for name, replaces := range map[string]bool{"a new one": false, "in place of another": true} {
@@ -241,6 +248,7 @@ func TestAnOutboxThatAwaitsItsGrantRepeatsNoEvent(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAnOutboxWithAFormerNameIsNotReadAgainOnAnotherServer(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated()).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
@@ -282,6 +290,8 @@ func TestTheFirstEventOfAnOutboxWithoutASnapshotIsMarkedAfterAKill(t *testing.T)
 }
 
 // Before PostgreSQL 16, the stream keeps the former name of a schema.
+//
+//test:extended
 func TestAnOutboxWhoseSchemaGetsAMatchingNameLosesNoEventInSilence(t *testing.T) {
 	t.Parallel()
 	for _, major := range []int{15, 16} {

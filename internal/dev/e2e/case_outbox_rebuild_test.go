@@ -43,6 +43,7 @@ func (c *scenario) finishAfter(events int) {
 	c.expectEachEventOnce(events)
 }
 
+//test:extended
 func TestACapturedTableReplacesTheOutbox(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -70,6 +71,7 @@ func TestACapturedTableReplacesTheOutbox(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestTheRowsOfACapturedTableThatReplacesTheOutboxAreSentOnRequest(t *testing.T) {
 	t.Parallel()
 	c := newScenarioWithoutOutbox(t)
@@ -86,6 +88,8 @@ func TestTheRowsOfACapturedTableThatReplacesTheOutboxAreSentOnRequest(t *testing
 }
 
 // The stream has the copied rows as inserts, under the table's first name.
+//
+//test:extended
 func TestMarkedRowsThatAreCopiedToANewOutboxAreNoEvents(t *testing.T) {
 	t.Parallel()
 	for name, stopped := range map[string]bool{"running": false, "stopped": true} {
@@ -106,6 +110,7 @@ func TestMarkedRowsThatAreCopiedToANewOutboxAreNoEvents(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAWarningAboutMissingEventsOutlastsItsTable(t *testing.T) {
 	t.Parallel()
 	c := newScenarioWithoutOutbox(t)
@@ -120,6 +125,7 @@ func TestAWarningAboutMissingEventsOutlastsItsTable(t *testing.T) {
 	c.expectMissingEventsWarning(true)
 }
 
+//test:extended
 func TestRowsThatAreCopiedToAnOutboxWithoutItsGrantAreNoEvents(t *testing.T) {
 	t.Parallel()
 	c := newScenarioWithoutOutbox(t)
@@ -137,6 +143,7 @@ func TestRowsThatAreCopiedToAnOutboxWithoutItsGrantAreNoEvents(t *testing.T) {
 	c.finishAfter(3)
 }
 
+//test:extended
 func TestAReplacementThatWasNeverReadMayHaveRows(t *testing.T) {
 	t.Parallel()
 	c := newScenarioWithoutOutbox(t).set(yamlMap{"snapshot": yamlMap{"exclude": []string{"public.next*"}}})
@@ -150,6 +157,7 @@ func TestAReplacementThatWasNeverReadMayHaveRows(t *testing.T) {
 	c.expectMissingEventsWarning(true)
 }
 
+//test:extended
 func TestAnOutboxThatIsReplacedAndRenamedDuringOneStopLosesNoEvent(t *testing.T) {
 	t.Parallel()
 	c := newScenarioWithoutOutbox(t)

@@ -157,6 +157,7 @@ func TestCheckPromisesNoRecoveryWithoutReadOnAnEventTopic(t *testing.T) {
 	u.requireIDs(u.findings(0, "-c c.yaml"), "lost-slot-recoverable", "-event-topics-unreadable")
 }
 
+//test:extended
 func TestCheckDistrustsAServiceThatListsWrongOperations(t *testing.T) {
 	t.Parallel()
 	u := startNewUser(t)
@@ -189,6 +190,8 @@ func TestCheckDistrustsAServiceThatListsWrongOperations(t *testing.T) {
 }
 
 // The slot exists and is not ahead of the checkpoint. Only the server's history shows that it is a new one.
+//
+//test:extended
 func TestCheckGrantsWhatARecoveryNeedsAfterLostCommits(t *testing.T) {
 	t.Parallel()
 	r := startRenter(t, harness.Dedicated())

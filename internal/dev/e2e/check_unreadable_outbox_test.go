@@ -6,6 +6,8 @@ import (
 )
 
 // An outbox streams without the right to read it, but a recovery reads its rows.
+//
+//test:extended
 func TestCheckPromisesNoRecoveryOfAnOutboxThatItCannotRead(t *testing.T) {
 	t.Parallel()
 	const risk, promise = "lost-slot-outbox-unreadable", "lost-slot-recoverable"

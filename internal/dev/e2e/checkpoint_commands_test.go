@@ -86,6 +86,7 @@ func TestCheckpointSetMovesTheConnectorBothWays(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestCheckpointSetCountsWhatItSkipsAlsoWithoutTheSlot(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)

@@ -75,6 +75,8 @@ func (c *scenario) acceptSource(way recovery.Way) (r recovery.Report) {
 }
 
 // The slot was advanced externally. The checkpoint can be set to the slot, or the slot to the checkpoint.
+//
+//test:extended
 func TestCheckpointSetRepairsAnExternallyAdvancedSlot(t *testing.T) {
 	t.Parallel()
 	for i, tt := range []struct {
@@ -215,6 +217,8 @@ func TestCheckpointSetSkipsTheRestOfATransaction(t *testing.T) {
 }
 
 // A slot that is not past the target LSN need not be replaced, so no anchor slot is needed.
+//
+//test:extended
 func TestCheckpointSetGoesBackWithoutAnAnchorWhereTheSlotStillReaches(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
@@ -400,6 +404,7 @@ func TestRunFromLSNTakesOverFromAStaleHolder(t *testing.T) {
 	c.stop()
 }
 
+//test:extended
 func TestGoingBackDoesNotStallMarks(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
@@ -426,6 +431,8 @@ func TestGoingBackDoesNotStallMarks(t *testing.T) {
 }
 
 // A restored dump has the same tables with different OIDs. Their delivered rows still count as delivered.
+//
+//test:extended
 func TestARestoredDumpIsNotSentASecondTime(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated())
@@ -478,6 +485,7 @@ func TestMovingAConnectorThatNeverRanCreatesNothing(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestALostSlotCanStillBeReplacedStepByStep(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated()).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})

@@ -20,6 +20,8 @@ const familySQL = `CREATE TABLE # (id int PRIMARY KEY, #_v text); INSERT INTO # 
 const newChildSQL = "CREATE TABLE #_3 (PRIMARY KEY (id)) INHERITS (#); INSERT INTO #_3 VALUES (30); "
 
 // Each statement is a transaction, and no poll comes between them.
+//
+//test:extended
 func TestAParentIsMarkedExactlyIfItsTopicMayLackChanges(t *testing.T) {
 	t.Parallel()
 	const missed = "may lack changes"
@@ -109,6 +111,7 @@ func TestADroppedChildIsTreatedLikeADroppedPartition(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestATopicFollowsTheNamesOfAFamily(t *testing.T) {
 	t.Parallel()
 	named := func(table, sql string) string { return strings.ReplaceAll(sql, "#", table) }
@@ -135,6 +138,7 @@ func TestATopicFollowsTheNamesOfAFamily(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestARenamedChildKeepsItsRowsUntilItIsReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, strings.ReplaceAll(familySQL, "#", "t"))

@@ -124,6 +124,8 @@ func TestACapturedTableJoinsAndLeavesAParent(t *testing.T) {
 }
 
 // The stream sends the row before a catalog poll can find its table, unless the poll falls between the two statements.
+//
+//test:extended
 func TestATableThatIsFilledFirstBringsItsRowsToItsParent(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE PUBLICATION everything FOR ALL TABLES")

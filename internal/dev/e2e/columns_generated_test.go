@@ -20,6 +20,8 @@ var ddlSeed = flag.Uint64("ddl-seed", 1, "seed of TestProtectionUnderGeneratedDD
 
 // Protected tables go through generated DDL while the connector runs, lags and is stopped. The marked value must appear
 // nowhere, and the visible values of the tables with hidden columns must all arrive.
+//
+//test:extended
 func TestProtectionUnderGeneratedDDL(t *testing.T) {
 	t.Parallel()
 	seed := cmp.Or(*ddlSeed, rand.Uint64())

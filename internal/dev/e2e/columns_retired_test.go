@@ -77,6 +77,8 @@ func TestRemovedEntriesStillProtectEarlierChanges(t *testing.T) {
 }
 
 // The connector is stopped during the migration, and starts with a file that no longer has the entry.
+//
+//test:extended
 func TestARemovedEntryStillProtectsABackupAndATenantThatIsNotMigrated(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE SCHEMA t1; CREATE TABLE t1.users (id int PRIMARY KEY, name text, ssn text);
@@ -98,6 +100,8 @@ func TestARemovedEntryStillProtectsABackupAndATenantThatIsNotMigrated(t *testing
 }
 
 // The rows of an attached table arrive under the name of its root, which never had an entry.
+//
+//test:extended
 func TestTheLastRemovedEntryStillProtectsATableThatWasAttached(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, ssn text);
@@ -118,6 +122,8 @@ func TestTheLastRemovedEntryStillProtectsATableThatWasAttached(t *testing.T) {
 }
 
 // Only the stream shows the backup, and a backlog delays it until after the first catalog polls.
+//
+//test:extended
 func TestARemovedEntryStillProtectsABackupThatWasDropped(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, name text, ssn text);

@@ -41,6 +41,7 @@ func TestARenamedTableStaysHidden(t *testing.T) {
 	b.stop(q)
 }
 
+//test:extended
 func TestARenamedTableOfOldRowsIsHiddenByItsNewName(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, usersSQL)
@@ -59,6 +60,8 @@ func TestARenamedTableOfOldRowsIsHiddenByItsNewName(t *testing.T) {
 }
 
 // The WAL may still have rows of a table that is gone; its entry may stay.
+//
+//test:extended
 func TestATableThatIsDroppedKeepsItsEntry(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"initial", "never"} {

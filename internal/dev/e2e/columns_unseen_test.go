@@ -8,6 +8,8 @@ import (
 )
 
 // The catalog no longer shows what happened to these hidden columns when the stream gets to their rows.
+//
+//test:extended
 func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 	t.Parallel()
 	steps := strings.ReplaceAll(`
@@ -109,6 +111,8 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 }
 
 // No row of the table shows the rename. The partition has column numbers of its own, which are not bound.
+//
+//test:extended
 func TestARenameBesideAnEventWithTheRowTypeCausesNoStop(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, pw text, name text) PARTITION BY LIST (id);
@@ -133,6 +137,8 @@ func TestARenameBesideAnEventWithTheRowTypeCausesNoStop(t *testing.T) {
 }
 
 // A start finds the hidden columns, then changes its publication, and then checks their names again.
+//
+//test:extended
 func TestAHiddenColumnThatIsRenamedDuringAStartCausesNoStop(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE users (id int PRIMARY KEY, pw text)")

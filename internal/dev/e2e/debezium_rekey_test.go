@@ -25,6 +25,7 @@ func TestKeysThatChangeWithAnUpgradeAreRepaired(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestKeysWithAnotherSchemaIDAreSwept(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).setRegistry(yamlMap{"url": fakeRegistry(t).URL()}).set(yamlMap{

@@ -10,6 +10,8 @@ import (
 )
 
 // The table is set aside until its new name has a filter. It leaves the publication, so no change of it is seen.
+//
+//test:extended
 func TestARenamedTableThatLosesItsFilterCountsAsDroppingChanges(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Major(max(15, harness.DefaultMajor(t))))

@@ -6,6 +6,7 @@ import (
 	"github.com/walrelay/walrelay/internal/command/find"
 )
 
+//test:extended
 func TestFindCallsAnEventDeliveredOnlyIfItsIDIsNotAmbiguous(t *testing.T) {
 	t.Parallel()
 	c := newFindScenario(t, `CREATE TABLE a (id int PRIMARY KEY, aggregate_type text, event_type text, payload text);

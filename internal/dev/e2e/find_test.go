@@ -250,6 +250,8 @@ func TestFindDoesNotWaitForAnOpenTransaction(t *testing.T) {
 }
 
 // The server flushes the full pages of an open transaction's WAL, which end inside a record.
+//
+//test:extended
 func TestFindWaitsForTheRestOfAPartlyFlushedRecord(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated()).set(yamlMap{"audit": yamlMap{"enabled": false}})
@@ -265,6 +267,7 @@ func TestFindWaitsForTheRestOfAPartlyFlushedRecord(t *testing.T) {
 	c.find(find.Unknown, "t 2").says("no such row")
 }
 
+//test:extended
 func TestFindTellsAChangeInTheWALFromOneThatMayHaveExpired(t *testing.T) {
 	t.Parallel()
 	c := newFindScenario(t, "CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a'), (2, 'a')",
@@ -282,6 +285,7 @@ func TestFindTellsAChangeInTheWALFromOneThatMayHaveExpired(t *testing.T) {
 	c.find(find.Unknown, "t 3").says("retention may have")
 }
 
+//test:extended
 func TestFindReadsThePartitionOfTheKeyInEachFormat(t *testing.T) {
 	t.Parallel()
 	formats := map[string]yamlMap{
@@ -391,6 +395,7 @@ func TestFindExplainsEachEvent(t *testing.T) {
 	c.find(find.Delivered, "kept --event 1")
 }
 
+//test:extended
 func TestFindNeitherShowsAFilteredEventNorMissesOneWhoseTopicWasUpdated(t *testing.T) {
 	t.Parallel()
 	w := harness.Restricted(t, harness.Major(max(15, harness.DefaultMajor(t))))
@@ -413,6 +418,7 @@ func TestFindNeitherShowsAFilteredEventNorMissesOneWhoseTopicWasUpdated(t *testi
 	s.command(4, replayInPlace, "sent 0 events", "not sent: 1 rows may be in Kafka")
 }
 
+//test:extended
 func TestFindSearchesAnIDInsideAColumnAndKnowsCompaction(t *testing.T) {
 	t.Parallel()
 	c := newFindScenario(t, "CREATE TABLE jobs (n int PRIMARY KEY, body jsonb)", yamlMap{
@@ -452,6 +458,7 @@ func TestFindNamesTheEventThatWaits(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestFindNamesTheOtherConnectorAndATableThatIsSetAside(t *testing.T) {
 	t.Parallel()
 	c := newFindScenario(t, `CREATE TABLE orders (id int PRIMARY KEY);

@@ -267,6 +267,7 @@ func TestTheGuideChecksAMigrationInCI(t *testing.T) {
 	r.sh(0, withWalrelayInPath+r.blocks(migrationsPage, "## Check each migration in CI", "sh")[0], "_guard")
 }
 
+//test:extended
 func TestARenamedOutboxColumnPassesInCIWithPolling(t *testing.T) {
 	t.Parallel()
 	r := startCIJob(t, "", ", mode: polling", ", after: mark")

@@ -98,6 +98,8 @@ func TestTheScriptDoesNotPassIAMLoginsOnToTheAdministrator(t *testing.T) {
 }
 
 // The table must move to the publication of inserts, which the role may not do.
+//
+//test:extended
 func TestTheScriptTurnsACapturedTableOfAnotherOwnerIntoAnOutbox(t *testing.T) {
 	t.Parallel()
 	const event = `INSERT INTO outbox (aggregate_id, event_type, payload) VALUES ('1', 'paid', '{}')`
@@ -117,6 +119,7 @@ func TestTheScriptTurnsACapturedTableOfAnotherOwnerIntoAnOutbox(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestOneScriptPublishesAFilteredTableInASchemaThatTheRoleMayNotUse(t *testing.T) {
 	t.Parallel()
 	r := startRenter(t, harness.Major(max(15, harness.DefaultMajor(t))))

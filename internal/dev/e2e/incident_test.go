@@ -109,6 +109,7 @@ func TestAConnectorThatCapturesNothingIsNeitherReadyNorCaughtUp(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestTheStepsThatSlotDropPrintsContinueTheConnector(t *testing.T) {
 	t.Parallel()
 	for _, attribute := range []string{"NOSUPERUSER", "SUPERUSER"} { // the publications are kept, or dropped
@@ -125,6 +126,7 @@ func TestTheStepsThatSlotDropPrintsContinueTheConnector(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestARoleThatDoesNotOwnThePublicationsIsToldHowToFreeTheWAL(t *testing.T) {
 	t.Parallel()
 	u := startOnCall(t)
@@ -136,6 +138,7 @@ func TestARoleThatDoesNotOwnThePublicationsIsToldHowToFreeTheWAL(t *testing.T) {
 	u.pg.Exec("RESET ROLE")
 }
 
+//test:extended
 func TestAReplayOfAParentIncludesTheChildrenThatFollowIt(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"source": yamlMap{"children": "follow"}})

@@ -61,6 +61,7 @@ func TestAnOversizedRowStaysInTheStatusUntilItIsWhole(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestMoreMissedLookupsThanTheListHoldsAreRepaired(t *testing.T) {
 	t.Parallel()
 	c := newDocuments(t, "10100")

@@ -81,6 +81,7 @@ func TestAnOutboxWithMarksIsResetAfterALostSlot(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestTheEventsOfAGapAreSentFromAnotherServer(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
@@ -147,6 +148,8 @@ func TestAnOutboxBeginsAgainAfterALostSlot(t *testing.T) {
 }
 
 // init writes snapshot: none for an outbox without a mark column.
+//
+//test:extended
 func TestAnOutboxWithoutABacklogBeginsAgainUnlessItHasOlderRows(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated()).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
@@ -171,6 +174,7 @@ func TestAnOutboxWithoutABacklogBeginsAgainUnlessItHasOlderRows(t *testing.T) {
 	c.expectEachEventOnce(4)
 }
 
+//test:extended
 func TestALostSlotNeedsTheRightToReadEventsOnlyIfMarksAreInDoubt(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {
@@ -202,6 +206,8 @@ func TestALostSlotNeedsTheRightToReadEventsOnlyIfMarksAreInDoubt(t *testing.T) {
 }
 
 // A failover can lose marks that the checkpoint has recorded.
+//
+//test:extended
 func TestAnOutboxBeginsAgainOnAServerThatLacksItsLastMarks(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})

@@ -3,6 +3,8 @@ package e2e
 import "testing"
 
 // No poll sees these tables before their rewrite, and no snapshot corrects their topics.
+//
+//test:extended
 func TestARewriteBeforeTheFirstPollIsReportedWithoutSnapshots(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{

@@ -28,6 +28,7 @@ func TestATableThatIsRenamedAndRenamedBackIsReadAgain(t *testing.T) {
 	b.waitReread(b.stream(), "public.a", 1)
 }
 
+//test:extended
 func TestANewTableThatIsRenamedBeforeAnyPollIsReadOnce(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE PUBLICATION own FOR ALL TABLES")
@@ -45,6 +46,7 @@ func TestANewTableThatIsRenamedBeforeAnyPollIsReadOnce(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestACopyThatTakesANameWhichNoPollHasSeenFillsOnlyThatTopic(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE PUBLICATION own FOR ALL TABLES")
@@ -58,6 +60,7 @@ func TestACopyThatTakesANameWhichNoPollHasSeenFillsOnlyThatTopic(t *testing.T) {
 	b.wantIDs("draft", nil)
 }
 
+//test:extended
 func TestACopyThatIsRenamedAndRenamedBackAfterItsSwapIsReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE PUBLICATION own FOR ALL TABLES")
@@ -71,6 +74,7 @@ func TestACopyThatIsRenamedAndRenamedBackAfterItsSwapIsReadAgain(t *testing.T) {
 	b.waitReread(p, "public.a", 2)
 }
 
+//test:extended
 func TestATableThatIsWrittenToUnderAnUnselectedNameIsReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2)")
@@ -81,6 +85,8 @@ func TestATableThatIsWrittenToUnderAnUnselectedNameIsReadAgain(t *testing.T) {
 }
 
 // The walsender of PostgreSQL 15 keeps the former name, under which the table is not selected.
+//
+//test:extended
 func TestATableIsStreamedAfterItsSchemaHasGotASelectedName(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE a (id int PRIMARY KEY); CREATE PUBLICATION own FOR ALL TABLES;
@@ -102,6 +108,7 @@ func TestATableIsStreamedAfterItsSchemaHasGotASelectedName(t *testing.T) {
 	b.waitReread(p, "live.t", repairs)
 }
 
+//test:extended
 func TestAPartitionUnderItsOwnNameThatIsAttachedAgainIsReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
@@ -118,6 +125,8 @@ func TestAPartitionUnderItsOwnNameThatIsAttachedAgainIsReadAgain(t *testing.T) {
 
 // PostgreSQL 14 keeps skipping a table once it has decoded any change of it, even a truncate. That leaves no trace
 // in the transaction that has created the table.
+//
+//test:extended
 func TestAPartitionThatWasEmptiedBeforeItWasAttachedIsStreamed(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
@@ -161,6 +170,8 @@ func TestVerifyWaitsForAnAttachedPartitionAndForANewTable(t *testing.T) {
 }
 
 // A synchronous standby that does not exist keeps a commit invisible to queries after the stream has sent it.
+//
+//test:extended
 func TestDDLThatIsStreamedBeforeItIsVisible(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct{ sql, wantKey string }{
@@ -205,6 +216,7 @@ func TestDDLThatIsStreamedBeforeItIsVisible(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAPartitionAttachedWhileCatalogPollsFailIsRead(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id)")

@@ -184,6 +184,8 @@ func TestATableThatWasUnloggedIsReadAgain(t *testing.T) {
 }
 
 // The key of a table with REPLICA IDENTITY FULL is not in the stream.
+//
+//test:extended
 func TestAKeyThatIsAlteredBeforeATablesFirstChange(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE f (id int PRIMARY KEY, region text NOT NULL); ALTER TABLE f REPLICA IDENTITY FULL")

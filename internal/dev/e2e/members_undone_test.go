@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
+//test:extended
 func TestIdentitiesAndValuesThatChangeBetweenPollsAreReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TYPE mood AS ENUM ('v0');
@@ -40,6 +41,7 @@ func TestIdentitiesAndValuesThatChangeBetweenPollsAreReadAgain(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestRowsOfUnloggedPartitionsAreSentOnceLogged(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id);

@@ -23,6 +23,8 @@ func TestTheValuesOfAColumnThatNoPollSawAreRepairedWhenItsNameReturns(t *testing
 }
 
 // A doubt about a table without snapshots is a warning, and one about a table without a key can cause a truncate.
+//
+//test:extended
 func TestAColumnThatNoPollSawCausesNoDoubtUnlessANameIsReused(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "never"}})

@@ -9,6 +9,8 @@ import (
 )
 
 // In Debezium, an exclusion does not reach a table's children.
+//
+//test:extended
 func TestMigrateKeepsSendingTheChildOfAnExcludedTable(t *testing.T) {
 	t.Parallel()
 	h := newHandover(t, harness.Kafka(t), map[string]string{"table.exclude.list": `public\.base`})

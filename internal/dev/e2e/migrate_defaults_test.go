@@ -45,6 +45,7 @@ func TestASwitchKeepsTheCodecAndThePartitionsOfNewTopics(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestARowThatDebeziumCompressedIsAProblemUntilItsTopicHasRoom(t *testing.T) {
 	t.Parallel()
 	h := newHandover(t, harness.Kafka(t), map[string]string{

@@ -178,6 +178,7 @@ func TestATakeoverKeepsTheColumnsReadsNothingAndRepairsLater(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestMigrateDoesNotHandBackAfterChangesWereDropped(t *testing.T) {
 	t.Parallel()
 	h := newHandover(t, harness.Kafka(t), nil)

@@ -154,6 +154,7 @@ func getTheDefaults(t *testing.T, release string) {
 	c.expectRecordsWith("public.t", `"op"`, 3)
 }
 
+//test:extended
 func TestANewRowIsCheckedOnAnAgedTopic(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, threeRows+keylessLinks+`;

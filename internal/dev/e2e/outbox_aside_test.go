@@ -10,6 +10,8 @@ import (
 )
 
 // The stream lacks the events of an outbox that is set aside before it was ever published.
+//
+//test:extended
 func TestEventsOfAnOutboxThatWasSetAsideFromTheStartAreReported(t *testing.T) {
 	t.Parallel()
 	for _, restart := range []bool{false, true} {

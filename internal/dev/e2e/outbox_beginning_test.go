@@ -85,6 +85,7 @@ func TestOnlyATenantWithPendingRowsPausesTheStream(t *testing.T) {
 	c.expectInOrder()
 }
 
+//test:extended
 func TestAggregatesThatShareAKeyKeepTheirOrderInTheBacklog(t *testing.T) {
 	t.Parallel()
 	c := newBacklogScenario(t, numberedColumns+", partition_key text", nil)
@@ -95,6 +96,7 @@ SELECT k, k || '.' || s / 5, s % 5, to_jsonb(s), now() + s * interval '1s'
 	c.expectInOrder()
 }
 
+//test:extended
 func TestALostSlotDoesNotRepeatTheHistoryOfAnOutbox(t *testing.T) {
 	t.Parallel()
 	c := newBacklogScenario(t, numberedColumns, yamlMap{"snapshot": "pending"})
@@ -139,6 +141,7 @@ func TestRowsThatANewOutboxWillNotSendAreNamedBeforehand(t *testing.T) {
 	checkSays("first set snapshot: all")
 }
 
+//test:extended
 func TestRowsThatModeNeverHasLeftUnsentAreMissingUntilTheWarningIsDismissed(t *testing.T) {
 	t.Parallel()
 	c := newBacklogScenario(t, numberedColumns, yamlMap{"snapshot": "pending"})

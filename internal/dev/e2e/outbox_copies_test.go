@@ -72,6 +72,7 @@ func TestMarkedCopiesWaitAndOneAnswerLeavesThemOut(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestAReplayLeavesOutWhatAnEarlierFileHasSkipped(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "stream", func(s *eventShop) {
@@ -86,6 +87,7 @@ func TestAReplayLeavesOutWhatAnEarlierFileHasSkipped(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestANewTenantWithTheNameOfARenamedOneDoesNotWait(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {
@@ -110,6 +112,7 @@ func TestAMarkedRowThatIsNoEventDoesNotWait(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestTheFirstInsertIntoAReplacementWaitsIfItMayBeACopy(t *testing.T) {
 	t.Parallel()
 	const (
@@ -156,6 +159,7 @@ func TestTheFirstInsertIntoAReplacementWaitsIfItMayBeACopy(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestTheCopiesOfAMigrationWaitIfAllTablesArePublished(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {
@@ -174,6 +178,7 @@ func TestTheCopiesOfAMigrationWaitIfAllTablesArePublished(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestRowsInAPartitionOfTheirTransactionWaitBesideADefaultPartition(t *testing.T) {
 	t.Parallel()
 	const (

@@ -54,6 +54,8 @@ func TestRowsWrittenAfterSlotCreationAreNotBacklog(t *testing.T) {
 
 // A first start that ends before its first delivery has still created the slot. Whichever instance continues sends
 // the existing rows before the slot's changes.
+//
+//test:extended
 func TestAFirstStartThatIsKilledKeepsTheOrderOfTheBacklog(t *testing.T) {
 	t.Parallel()
 	const aggregates, old, all = 5, 60, 100
@@ -199,6 +201,8 @@ func TestTheBacklogKeepsTheOrderOfItsNumbers(t *testing.T) {
 }
 
 // If the order of existing rows cannot be determined, that is logged.
+//
+//test:extended
 func TestAnUnorderedBacklogIsLogged(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct{ columns, text string }{

@@ -2,6 +2,7 @@ package e2e
 
 import "testing"
 
+//test:extended
 func TestOnlyItsNameNewlySelectsAnotherConnectorsOutbox(t *testing.T) {
 	t.Parallel()
 	const published = "SELECT count(*) FROM pg_publication_tables WHERE pubname = 'walrelay_two' AND tablename = 'outbox'"

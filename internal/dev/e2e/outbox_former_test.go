@@ -53,6 +53,7 @@ func TestATableThatHasSentEventsIsNotReadAsANewOutbox(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestARenamedOutboxWithoutASnapshotNeedsItsNewName(t *testing.T) {
 	t.Parallel()
 	for name, running := range map[string]bool{"running": true, "stopped": false} {
@@ -74,6 +75,7 @@ func TestARenamedOutboxWithoutASnapshotNeedsItsNewName(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAnOutboxThatLeavesSnapshotNoneSendsNoEventTwice(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
@@ -100,6 +102,8 @@ func (c *scenario) waitMember(table string) {
 }
 
 // PostgreSQL 15 sends the insert after the rename under the schema's former name.
+//
+//test:extended
 func TestASchemaThatGetsAMatchingNameWhileTheConnectorRunsCausesAWarning(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Major(15))

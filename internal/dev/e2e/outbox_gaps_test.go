@@ -85,6 +85,8 @@ func TestMissedEventsAreSentOnceDespiteKillsAndFurtherGaps(t *testing.T) {
 }
 
 // A table that stays unpublished loses its progress. The rows that were still to be read are sent when it returns.
+//
+//test:extended
 func TestABacklogThatIsInterruptedByAGapIsSent(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, gapOutbox+gapEvent("a")+"CREATE TABLE t (id int PRIMARY KEY)")
@@ -109,6 +111,8 @@ func TestABacklogThatIsInterruptedByAGapIsSent(t *testing.T) {
 }
 
 // The read of the first gap waits for a transaction. Meanwhile c is delivered, and the slot is lost before its mark.
+//
+//test:extended
 func TestALostSlotBeforeTheReadOfMissedEventsLosesAndRepeatsNone(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {

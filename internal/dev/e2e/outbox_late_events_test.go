@@ -39,6 +39,8 @@ func (s *eventShop) holdAtDeadLetters() (isHeld func() (bool, error), release fu
 }
 
 // The request is that of a verify --repair which was interrupted, and so holds no lock.
+//
+//test:extended
 func TestADeadLetterThatIsSentDuringASearchIsNotSentAgain(t *testing.T) {
 	t.Parallel()
 	for name, command := range map[string]string{"replay": replayInPlace, "recover": "recover --accept-kafka --yes"} {
@@ -99,6 +101,7 @@ func (s *eventShop) waitsForOtherSender(topic string) {
 	s.has(topic, "1")
 }
 
+//test:extended
 func TestARepairOfDeadLettersWaitsOnThePrimary(t *testing.T) {
 	t.Parallel()
 	s := &eventShop{World: harness.Restricted(t, harness.Dedicated(), harness.Major(max(16, harness.DefaultMajor(t)))), t: t}
@@ -125,6 +128,8 @@ func TestARepairOfDeadLettersWaitsOnThePrimary(t *testing.T) {
 }
 
 // The row gets another id, which stands for an event that compaction has removed.
+//
+//test:extended
 func TestAbsenceProvesNothingInATopicThatWasCompacted(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {
@@ -148,6 +153,8 @@ func TestAbsenceProvesNothingInATopicThatWasCompacted(t *testing.T) {
 }
 
 // Another tenant takes the former name, and with it the member that the checkpoint had for it.
+//
+//test:extended
 func TestTheEventsOfARenamedTenantAreNotSentAgain(t *testing.T) {
 	t.Parallel()
 	s := &eventShop{World: harness.Restricted(t), t: t}
@@ -169,6 +176,8 @@ func TestTheEventsOfARenamedTenantAreNotSentAgain(t *testing.T) {
 }
 
 // The outbox has no time, so only their xmin tells the rows of the gap from the one whose event has expired.
+//
+//test:extended
 func TestARepairLeavesAGuessFromXminsToThePrintedReplay(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {

@@ -43,6 +43,7 @@ func TestEventsAndMarksKeepTheirColumnsThroughMigrations(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestABacklogContinuesAfterItsKeyIsRenamed(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {
@@ -128,6 +129,8 @@ func TestAnOutboxStaysPublished(t *testing.T) {
 }
 
 // A checkpoint holds only so many unmarked rows, so the read cannot end while the marks fail.
+//
+//test:extended
 func TestAKeyThatIsRenamedDuringTheReadRepeatsNoEvent(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {

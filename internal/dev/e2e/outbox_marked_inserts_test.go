@@ -27,6 +27,7 @@ func TestAMarkedInsertIsAnEventIfTheFileSaysSoOrItsMarkIsAPlaceholder(t *testing
 	})
 }
 
+//test:extended
 func TestAMarkedInsertIsSkippedUnlessADefaultMayHaveMarkedIt(t *testing.T) {
 	t.Parallel()
 	for kind, c := range map[string]struct{ values, pending, marked string }{

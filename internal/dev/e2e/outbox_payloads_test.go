@@ -65,6 +65,7 @@ func TestAnOutboxWhoseRowsChangeInTheirTransactionIsAlwaysRead(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestARecoverySendsAPayloadThatWasFilledLater(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "mark", nil)
@@ -92,6 +93,7 @@ func TestEventsWithOnlyAUUIDAreReplayedByTransactionID(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestEventsWithOnlyAUUIDAreRepairedByTransactionID(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE outbox (id uuid PRIMARY KEY DEFAULT gen_random_uuid(),

@@ -60,6 +60,7 @@ func TestAnInstanceWithAnOlderFilePassesNoEvent(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAnOlderStandbyLeavesANewOutboxAloneWithTheFirstDefaults(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "stream", func(s *eventShop) {
@@ -136,6 +137,7 @@ func TestEventsWaitForALostMarkColumnAndAnUnreadableOutbox(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestADeadLetterIsSentAfterItsColumnsWereRenamed(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "stream", func(s *eventShop) {
@@ -156,6 +158,7 @@ func TestADeadLetterIsSentAfterItsColumnsWereRenamed(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestPendingRowsThatAMigrationCopiesAreNotSentTwice(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "stream", func(s *eventShop) {

@@ -91,6 +91,7 @@ func TestAnOutboxRenamedWhileStoppedLosesNoEvent(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestAnOutboxThatIsRenamedWhileItIsReadLosesNoEvent(t *testing.T) {
 	t.Parallel()
 	eachAfter(t, func(t *testing.T, after string) {
@@ -114,6 +115,7 @@ func TestAnOutboxThatIsRenamedWhileItIsReadLosesNoEvent(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestAnOutboxThatIsRenamedAndBackLosesNoEvent(t *testing.T) {
 	t.Parallel()
 	for _, tables := range []string{"*.*", "nothing.*"} {
@@ -140,6 +142,8 @@ const partitionOutbox = `ALTER TABLE outbox RENAME TO outbox_p0;
 	ALTER TABLE outbox ATTACH PARTITION outbox_p0 FOR VALUES FROM (MINVALUE) TO (MAXVALUE); `
 
 // Event 4 is streamed as one of the old table. A trigger keeps it unmarked until the new table's backlog is read.
+//
+//test:extended
 func TestAnOutboxThatBecomesAPartitionRepeatsNoUnmarkedEvent(t *testing.T) {
 	t.Parallel()
 	c := renamedOutbox(t, "mark")
@@ -159,6 +163,7 @@ func TestAnOutboxThatBecomesAPartitionRepeatsNoUnmarkedEvent(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAnOutboxThatBecomesAPartitionLosesNoEvent(t *testing.T) {
 	t.Parallel()
 	for _, after := range []string{"mark", "delete"} {
@@ -220,6 +225,8 @@ func TestARotatedOutboxSendsEachEventOnce(t *testing.T) {
 }
 
 // Rows that are still unmarked when the table is rotated are marked in the old table.
+//
+//test:extended
 func TestRowsOfARotatedOutboxAreMarkedByTheNextStart(t *testing.T) {
 	t.Parallel()
 	c := renamedOutbox(t, "mark")

@@ -56,6 +56,7 @@ func TestExpiredEventsAreSentOnceInPlace(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestKilledAndConcurrentReplaysInPlaceDoubleNoEvent(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "stream", func(s *eventShop) {
@@ -129,6 +130,7 @@ func TestAReplayInPlaceLeavesTheConnectorItsEvents(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestAReplayInPlaceFindsEventsOfEarlierSettings(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "stream", func(s *eventShop) {
@@ -186,6 +188,8 @@ func TestAnOutboxIsReplayedInOrderWithoutWhatIsHidden(t *testing.T) {
 }
 
 // No index has the order of this table, and its rows are from the time of after: keep.
+//
+//test:extended
 func TestAReplayInPlaceRecognizesAvroEventsAndDeletesNoHistory(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
@@ -220,6 +224,7 @@ INSERT INTO ev (payload, created_at)
 	c.pg.WaitValue("9", "SELECT count(*) FROM ev")
 }
 
+//test:extended
 func TestARepairOfEventsWaitsForAReplayInPlace(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "stream", func(s *eventShop) {

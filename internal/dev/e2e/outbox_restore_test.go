@@ -9,6 +9,8 @@ import (
 )
 
 // The restored server assigns xids again, so they do not tell which unmarked rows were sent.
+//
+//test:extended
 func TestARestoreToWhenAnOutboxWasUnpublishedIsReported(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated())
@@ -40,6 +42,7 @@ func TestARestoreToWhenAnOutboxWasUnpublishedIsReported(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestAPlainRewindLeavesTheRecoveryOfAnOutboxOn(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)

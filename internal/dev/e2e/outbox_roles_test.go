@@ -77,6 +77,7 @@ func TestTheRepairOfARenamedOutboxAsATableSendsNoEvents(t *testing.T) {
 	c.expectEachEventOnce(2)
 }
 
+//test:extended
 func TestRotatingTheOutboxOfAnotherConnectorSetsNothingAside(t *testing.T) {
 	t.Parallel()
 	c := newScenarioWithoutOutbox(t)

@@ -84,6 +84,7 @@ func TestASecondSenderIsRefusedUntilARemedyIsApplied(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestKeptRowsAreNotSentAgainByTheConnectorThatTakesOver(t *testing.T) {
 	t.Parallel()
 	u := startSenders(t)
@@ -103,6 +104,7 @@ func TestKeptRowsAreNotSentAgainByTheConnectorThatTakesOver(t *testing.T) {
 	u.pg.WaitValue("0", "SELECT count(*) FROM pg_description WHERE description LIKE '%walrelay sends%former%'")
 }
 
+//test:extended
 func TestAConnectorThatCopiesAPartitionedOutboxIsNoSender(t *testing.T) {
 	t.Parallel()
 	u := startSenders(t)
@@ -114,6 +116,7 @@ ALTER TABLE next RENAME TO outbox; CREATE TABLE part PARTITION OF outbox DEFAULT
 	u.run(0, "two")
 }
 
+//test:extended
 func TestPollingAndStreamingDoNotSendOneOutbox(t *testing.T) {
 	t.Parallel()
 	u := startSenders(t)
@@ -133,6 +136,7 @@ func TestPollingAndStreamingDoNotSendOneOutbox(t *testing.T) {
 	u.run(4, "three", "connector two also sends")
 }
 
+//test:extended
 func TestAPairOfSendersContinuesWithAProblem(t *testing.T) {
 	t.Parallel()
 	u := startSenders(t)
@@ -197,6 +201,7 @@ CREATE TABLE ext.template_public_outbox (LIKE outbox)`)
 	u.sh(0, withoutOutbox, `name: "`+u.pg.Name+`-2"`, `"!public.outbox"`)
 }
 
+//test:extended
 func TestTheScriptsOfTwoConnectorsRunInEitherOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]string{{"events", "tables"}, {"tables", "events"}} {
@@ -250,6 +255,7 @@ func TestCheckWarnsAboutAGuardWithoutRights(t *testing.T) {
 	u.sh(0, "walrelay check -c c.yaml", " guards the ")
 }
 
+//test:extended
 func TestTheGuardEndsItsPartForAnOutboxThatHasMoved(t *testing.T) {
 	t.Parallel()
 	u := startSenders(t)

@@ -82,6 +82,7 @@ func TestAnUndeliveredEventStaysVisibleUntilItIsSentOnceOrDismissed(t *testing.T
 	})
 }
 
+//test:extended
 func TestASkippedEventOutlivesItsDeadLetter(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "messages", func(s *eventShop) {

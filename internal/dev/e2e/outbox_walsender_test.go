@@ -10,6 +10,8 @@ import (
 )
 
 // On these servers a read waits for a new walsender, which waits for the slot. An outbox's read holds the slot back.
+//
+//test:extended
 func TestAnOutboxIsReadOnServersThatNeedANewWalsender(t *testing.T) {
 	t.Parallel()
 	partitioned := strings.TrimSuffix(gapOutbox, ";") + " PARTITION BY RANGE (id); CREATE TABLE p PARTITION OF ev DEFAULT"

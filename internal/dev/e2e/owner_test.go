@@ -104,6 +104,8 @@ func (c *scenario) slots() string {
 }
 
 // Every suggested remedy is run with the file unchanged. The slot that the file names by mistake does not move.
+//
+//test:extended
 func TestNoAdviceHarmsTheOwnerOfASlot(t *testing.T) {
 	t.Parallel()
 	shop := newScenario(t)

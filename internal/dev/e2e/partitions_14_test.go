@@ -41,6 +41,7 @@ func TestAKillDoesNotCancelTheNewWalsenderForAnAttachedPartition(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestADetachedPartitionIsNotSentAsItsRootOnceThatIsLogged(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Major(14)).set(yamlMap{"source": yamlMap{"tables": []string{"public.p"}}})
@@ -63,6 +64,8 @@ func TestADetachedPartitionIsNotSentAsItsRootOnceThatIsLogged(t *testing.T) {
 }
 
 // No later session knows of the partition, whose event the old walsender has skipped.
+//
+//test:extended
 func TestAPartitionThatLeavesAnOutboxBeforeTheNewWalsenderIsReported(t *testing.T) {
 	t.Parallel()
 	c := newOutboxScenario(t, "public.outbox", outboxBySeq, harness.Major(14))
@@ -78,6 +81,8 @@ func TestAPartitionThatLeavesAnOutboxBeforeTheNewWalsenderIsReported(t *testing.
 
 // The slot goes back as in a restart of PostgreSQL, so a walsender decodes the partition's first row again. An event
 // and a slow read hold the slot back at first.
+//
+//test:extended
 func TestAnAttachedPartitionIsStreamedAfterTheSlotHasGoneBack(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Major(14)).set(yamlMap{

@@ -162,6 +162,8 @@ func TestTheRowsOfAnAttachedPartitionAreRead(t *testing.T) {
 
 // One transaction creates, fills and attaches a table. In the catalog, only the order of its commands distinguishes
 // it from a table created as a partition.
+//
+//test:extended
 func TestATableFilledAndAttachedInOneTransactionIsRead(t *testing.T) {
 	t.Parallel()
 	b := newPartitionsFixture(t, "")
@@ -306,6 +308,8 @@ func TestTruncatedPartitionsLoseTheirRowsButRewrittenOnesDoNot(t *testing.T) {
 }
 
 // Attaching or detaching a partition tree affects the rows of all its leaves.
+//
+//test:extended
 func TestTreesOfPartitionsAreAttachedAndDetached(t *testing.T) {
 	t.Parallel()
 	b := newPartitionsFixture(t, `CREATE TABLE q2 (id int, d date, v text, PRIMARY KEY (id, d)) PARTITION BY RANGE (d);
@@ -454,6 +458,8 @@ func attachRowsThatAreNotRead(t *testing.T, major int) {
 }
 
 // The catalog does not show whether the rows of a partition are older than its attachment. Their events do.
+//
+//test:extended
 func TestAPartitionThatWasAttachedEmptyToAnOutboxLeavesNoWarning(t *testing.T) {
 	t.Parallel()
 	b := newPartitionsFixture(t, `CREATE TABLE ev (id bigserial, day int, event_type text DEFAULT 'made', payload text,

@@ -10,6 +10,8 @@ import (
 )
 
 // The only record of p_1 has expired, so no comparison finds its row.
+//
+//test:extended
 func TestALossThatAnAgedTopicCannotShowIsReportedAsUnknown(t *testing.T) {
 	t.Parallel()
 	b := newOperationsFixture(t, harness.Postgres(t), "managed")

@@ -145,6 +145,7 @@ func TestPollingKeepsKeysInTheirPartitionsUntilADismissal(t *testing.T) {
 	c.wantPartitionsInUse(c.topic("grown"), 4)
 }
 
+//test:extended
 func TestPollingWithoutACheckpointTopicWarnsUntilARestart(t *testing.T) {
 	t.Parallel()
 	c := newWatchedPoller(t, "on-error")
@@ -165,6 +166,7 @@ func TestPollingWithoutACheckpointTopicWarnsUntilARestart(t *testing.T) {
 	waitRisks(t, c.proc, nil)
 }
 
+//test:extended
 func TestPollingAdvisesABackupForDeletedRows(t *testing.T) {
 	t.Parallel()
 	c := newWatchedPoller(t, "wait")
@@ -185,6 +187,7 @@ func TestPollingAdvisesABackupForDeletedRows(t *testing.T) {
 	waitRisks(t, c.proc, nil)
 }
 
+//test:extended
 func TestPollingWarnsOfLostCompactionUntilItIsBack(t *testing.T) {
 	t.Parallel()
 	c := newWatchedPoller(t, "wait")
@@ -220,6 +223,7 @@ func TestPollingRestoresADeletedCheckpointTopic(t *testing.T) {
 	c.wantEvents("paid", "1 2 3")
 }
 
+//test:extended
 func TestPollingWarnsThatAMirrorMayLackEvents(t *testing.T) {
 	t.Parallel()
 	c := newWatchedPoller(t, "wait")

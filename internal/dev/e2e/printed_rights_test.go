@@ -123,6 +123,8 @@ func TestTheManualsPolicyIsEnoughForEveryCommand(t *testing.T) {
 }
 
 // Release 0.11.0 printed the prefix "replay.".
+//
+//test:extended
 func TestTheACLForAllReplaysIsStillEnough(t *testing.T) {
 	t.Parallel()
 	r := startRenter(t)

@@ -94,6 +94,8 @@ func explicitDuration() (d time.Duration) {
 
 // TestSnapshotsSurviveServersThatLoseCommits crashes the server while unflushed rows are read. The rows that a
 // chunk saw are lost, and none of them may be in Kafka.
+//
+//test:extended
 func TestSnapshotsSurviveServersThatLoseCommits(t *testing.T) {
 	t.Parallel()
 	seed := drawSeed(t)

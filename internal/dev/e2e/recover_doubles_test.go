@@ -38,6 +38,8 @@ func (b *timelessBank) update(statement string) {
 }
 
 // The events with payload 1 have expired, and those with payload 2 are in the topic.
+//
+//test:extended
 func TestAFillThatReachesExpiredRowsInTheGapSendsNoneOfThem(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -66,6 +68,7 @@ func TestAFillThatReachesExpiredRowsInTheGapSendsNoneOfThem(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestARepairSendsNoExpiredRowThatAFillHasReachedFirst(t *testing.T) {
 	t.Parallel()
 	b := startTimelessBank(t)
@@ -95,6 +98,8 @@ func (b *timelessBank) lag() {
 }
 
 // The gap of a connector that lags has the horizon of the outbox's first start, so every row has an xmin above it.
+//
+//test:extended
 func TestARepairAfterALaggingConnectorsRecoverySendsNoExpiredEvent(t *testing.T) {
 	t.Parallel()
 	b := startTimelessBank(t)
@@ -111,6 +116,7 @@ func TestARepairAfterALaggingConnectorsRecoverySendsNoExpiredEvent(t *testing.T)
 	b.wantEvents("2 3 4")
 }
 
+//test:extended
 func TestATimeThatWasCompleteBeforeTheGapShowsItsRows(t *testing.T) {
 	t.Parallel()
 	const addDefault = "ALTER TABLE outbox ADD created_at timestamptz DEFAULT now()"
@@ -139,6 +145,7 @@ func TestATimeThatWasCompleteBeforeTheGapShowsItsRows(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestATimeThatNobodyFillsLeavesTheEvidenceOfXmins(t *testing.T) {
 	t.Parallel()
 	b := startTimelessBank(t, harness.Dedicated())
@@ -152,6 +159,8 @@ func TestATimeThatNobodyFillsLeavesTheEvidenceOfXmins(t *testing.T) {
 }
 
 // The new topic has all its records, and so proves nothing about rows that have come from the shortened one.
+//
+//test:extended
 func TestARowThatHasGotAnotherTopicIsNotSentAgainAfterItsEventHasExpired(t *testing.T) {
 	t.Parallel()
 	b := startTimelessBank(t)
@@ -172,6 +181,8 @@ func TestARowThatHasGotAnotherTopicIsNotSentAgainAfterItsEventHasExpired(t *test
 }
 
 // After the update, no row leads to the topic that has the first event.
+//
+//test:extended
 func TestARowThatHasGotAnotherTopicIsNotSentAgain(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)
@@ -199,6 +210,8 @@ SELECT '` + aggregateType + "', '1', count(*) + 1, 'paid', '1' FROM outbox")
 }
 
 // recover --accept-kafka forgets the partitions of a topic that gets no event, so that it can look like a new one.
+//
+//test:extended
 func TestALostSlotSendsNoExpiredEventOfATopicThatIsStillDeleted(t *testing.T) {
 	t.Parallel()
 	c := newTimedOutbox(t)
@@ -212,6 +225,7 @@ func TestALostSlotSendsNoExpiredEventOfATopicThatIsStillDeleted(t *testing.T) {
 	c.expectOutput("recover --dry-run", 0, ": 0 rows are sent")
 }
 
+//test:extended
 func TestALostSlotSendsALateCommitToATopicThatWasCreatedBeforehand(t *testing.T) {
 	t.Parallel()
 	c := newTimedOutbox(t)

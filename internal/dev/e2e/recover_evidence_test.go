@@ -74,6 +74,8 @@ func TestAfterAFailoverTheLikelyRowsAreSentOnAYes(t *testing.T) {
 }
 
 // A promotion resets the statistics, so only the checkpoint shows that this application updates its rows.
+//
+//test:extended
 func TestAfterAFailoverAnOutboxThatWasEverUpdatedGetsACommandInstead(t *testing.T) {
 	t.Parallel()
 	b := startTimelessBank(t, harness.Dedicated())
@@ -100,6 +102,7 @@ func TestAfterAFailoverAnOutboxThatWasEverUpdatedGetsACommandInstead(t *testing.
 	}
 }
 
+//test:extended
 func TestAFewRowsThatCannotBeJudgedAreNamedInTheCommandThatSendsThem(t *testing.T) {
 	t.Parallel()
 	b := startTimelessBank(t)
@@ -153,6 +156,7 @@ func TestTheEventsOfLostCommitsAreListedAndVerifyWaitsForTheirDismissal(t *testi
 	b.sh(0, verify)
 }
 
+//test:extended
 func TestLostCommitsAreListedForTopicsThatNoRowLeadsTo(t *testing.T) {
 	t.Parallel()
 	b := startBank(t, []string{"after: keep", "after: delete", "\noutbox:\n", "\noutbox:\n  - {message-prefix: notes, topic: notes}\n"},
@@ -164,6 +168,7 @@ func TestLostCommitsAreListedForTopicsThatNoRowLeadsTo(t *testing.T) {
 	b.sh(0, "walrelay recover --accept-source --dry-run"+eventsFile, "keep 4 of their events", "12 in topic "+b.topic())
 }
 
+//test:extended
 func TestTheColumnThatCheckAdvisesKeepsEventsExactInAMove(t *testing.T) {
 	t.Parallel()
 	b := startTimelessBank(t)
@@ -188,6 +193,7 @@ func TestTheColumnThatCheckAdvisesKeepsEventsExactInAMove(t *testing.T) {
 	b.wantEvents("2 3 4 5 6 7")
 }
 
+//test:extended
 func TestATimeThatAMigrationHasFilledSendsNoExpiredEventAgain(t *testing.T) {
 	t.Parallel()
 	for name, migration := range map[string]string{
@@ -218,6 +224,8 @@ func TestATimeThatAMigrationHasFilledSendsNoExpiredEventAgain(t *testing.T) {
 }
 
 // The fill reaches the expired rows last, so their times follow those of all rows that have their events.
+//
+//test:extended
 func TestAFillInBatchesSendsNoExpiredEventAgain(t *testing.T) {
 	t.Parallel()
 	for name, isInGap := range map[string]bool{"before the gap": false, "in the gap": true} {
@@ -243,6 +251,7 @@ func TestAFillInBatchesSendsNoExpiredEventAgain(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestRecoverJudgesNoRowOfAnExcludedChild(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)

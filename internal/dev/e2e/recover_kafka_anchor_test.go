@@ -11,6 +11,8 @@ import (
 )
 
 // A running connector advances its anchor slot, and an operator takes time to read the plan.
+//
+//test:extended
 func TestADeletedTopicIsFilledThoughTheAnchorMovesDuringTheQuestion(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "delete", nil)

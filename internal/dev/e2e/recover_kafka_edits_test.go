@@ -16,6 +16,7 @@ func (c *lostKafka) editOutbox(key string, value any) {
 	c.set(yamlMap{"outbox": c.config["outbox"]})
 }
 
+//test:extended
 func TestEventsOfAnEarlierFileAreFoundInTheirTopic(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "keep", nil)
@@ -35,6 +36,7 @@ func TestEventsOfAnEarlierFileAreFoundInTheirTopic(t *testing.T) {
 	c.wantEvents(1, 2, 3, 4, 5, 6, 7)
 }
 
+//test:extended
 func TestAMirrorThatEndsBeforeTheWALGetsAWarning(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "keep", nil)
@@ -52,6 +54,7 @@ func TestAMirrorThatEndsBeforeTheWALGetsAWarning(t *testing.T) {
 	c.wantEvents(1, 2, 4, 3)
 }
 
+//test:extended
 func TestAMirrorThatBeginsLaterGetsNoEarlierEvents(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "keep", nil)
@@ -71,6 +74,7 @@ func TestAMirrorThatBeginsLaterGetsNoEarlierEvents(t *testing.T) {
 	c.wantEvents(4, 5, 6)
 }
 
+//test:extended
 func TestATopicThatWasDeletedOnPurposeStaysDeleted(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "keep", nil)
@@ -86,6 +90,7 @@ func TestATopicThatWasDeletedOnPurposeStaysDeleted(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestACompactedTopicIsNotFilledBesideTheConnector(t *testing.T) {
 	t.Parallel()
 	compacted := yamlMap{"public.outbox": yamlMap{"config": yamlMap{"cleanup.policy": "compact"}}}

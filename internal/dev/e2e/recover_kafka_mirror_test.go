@@ -96,6 +96,7 @@ func TestChangesOfTablesAfterACopiedCheckpointAreNotSentTwice(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAPassedDeleteReachesATableThatTheCheckpointDoesNotKnow(t *testing.T) {
 	t.Parallel()
 	for name, isCopied := range map[string]bool{"copied": true, "missing": false} {
@@ -124,6 +125,7 @@ func TestAPassedDeleteReachesATableThatTheCheckpointDoesNotKnow(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAChangeThatNoReadReplacesIsPassedOnlyIfTheMirrorHasIt(t *testing.T) {
 	t.Parallel()
 	for name, key := range map[string]string{"without a key": "", "without snapshots": "PRIMARY KEY"} {
@@ -152,6 +154,7 @@ func TestAChangeThatNoReadReplacesIsPassedOnlyIfTheMirrorHasIt(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestATransactionContinuesWhereTheMirrorEnds(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
@@ -192,6 +195,7 @@ func TestATransactionContinuesWhereTheMirrorEnds(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAMirrorOfATableWithoutAKeyDoesNotGetItsRowsTwice(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
@@ -223,6 +227,7 @@ func TestAMirrorOfATableWithoutAKeyDoesNotGetItsRowsTwice(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestPositionsOfOtherWritersDoNotMoveACopiedCheckpoint(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "keep", nil)
@@ -247,6 +252,8 @@ func TestPositionsOfOtherWritersDoNotMoveACopiedCheckpoint(t *testing.T) {
 }
 
 // A mirror writes an aborted record like any other. So a delivery whose slot is set back stands for an aborted one.
+//
+//test:extended
 func TestAbortedRecordsOnAMirrorLoseNoEvent(t *testing.T) {
 	t.Parallel()
 	for name, hasCheckpoint := range map[string]bool{"an event": false, "an event and the checkpoint": true} {
@@ -282,6 +289,7 @@ func TestAbortedRecordsOnAMirrorLoseNoEvent(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAMirrorIsRecognizedWithoutTopicIDs(t *testing.T) {
 	t.Parallel()
 	if harness.KafkaIsReal() {
@@ -306,6 +314,7 @@ func TestAMirrorIsRecognizedWithoutTopicIDs(t *testing.T) {
 	c.wantEvents(1, 2, 3, 4)
 }
 
+//test:extended
 func TestTheSlotAndKafkaAreLostTogether(t *testing.T) {
 	t.Parallel()
 	const accept, replay = "recover --accept-kafka --yes", "outbox replay --table public.outbox --all --in-place --yes"

@@ -50,6 +50,7 @@ func TestALostTopicGetsTheRowsOfItsRetentionBeforeTheWAL(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestTheWarningAndItsReplayCoverOnlyTheDeletedTopic(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "keep", nil)
@@ -85,6 +86,7 @@ func TestTheWarningAndItsReplayCoverOnlyTheDeletedTopic(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAClusterWithoutTheTablesTopicsGetsTheDeletesOfTheWAL(t *testing.T) {
 	t.Parallel()
 	for name, isCopied := range map[string]bool{"no checkpoint, and a kill": false, "a copied checkpoint": true} {
@@ -123,6 +125,7 @@ func TestAClusterWithoutTheTablesTopicsGetsTheDeletesOfTheWAL(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestTheTransactionsOfAMirrorAreNoSignOfLostCheckpoints(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "keep", nil)
@@ -145,6 +148,7 @@ func TestTheTransactionsOfAMirrorAreNoSignOfLostCheckpoints(t *testing.T) {
 	c.wantEvents(1, 2, 3, 4)
 }
 
+//test:extended
 func TestARecoveryWaitsForACompactedTopicAndLeavesOutTheRowsOfAFormerRelay(t *testing.T) {
 	t.Parallel()
 	c := &lostKafka{scenario: newScenario(t)}
@@ -170,6 +174,7 @@ func TestARecoveryWaitsForACompactedTopicAndLeavesOutTheRowsOfAFormerRelay(t *te
 	c.wantEvents(0, 1, 2)
 }
 
+//test:extended
 func TestALostTopicGetsNoRowsFromBeforeItsTenantWasRenamed(t *testing.T) {
 	t.Parallel()
 	c := &lostKafka{scenario: newScenario(t)}
@@ -193,6 +198,7 @@ func TestALostTopicGetsNoRowsFromBeforeItsTenantWasRenamed(t *testing.T) {
 	c.wantEvents(2)
 }
 
+//test:extended
 func TestARecoverySendsNoPlaceholderOfAnOutboxWhoseRowsChange(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "mark", nil)
@@ -210,6 +216,8 @@ func TestARecoverySendsNoPlaceholderOfAnOutboxWhoseRowsChange(t *testing.T) {
 }
 
 // The file may forget a hidden column once it is dropped, so only the lost checkpoint knew it.
+//
+//test:extended
 func TestTheRewindOnAnEmptyClusterBeginsAfterADroppedColumn(t *testing.T) {
 	t.Parallel()
 	c := &lostKafka{scenario: newScenario(t)}
@@ -240,6 +248,7 @@ func TestTheRewindOnAnEmptyClusterBeginsAfterADroppedColumn(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestThePrintedReplayLeavesOutExpiredAndSkippedRows(t *testing.T) {
 	t.Parallel()
 	c := &lostKafka{scenario: newScenario(t)}

@@ -233,6 +233,7 @@ func TestAnEmptyClusterGetsTheEventsOfTheWALAndNoHistory(t *testing.T) {
 	c.wantEvents(3, 4, 5, 1, 2)
 }
 
+//test:extended
 func TestCheckpointSetSendsNoHistoryOfAnOutboxWithoutMarks(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "keep", nil)
@@ -270,6 +271,7 @@ func TestADeletedEventTopicIsFilledBesideTheConnector(t *testing.T) {
 	c.wantEvents(6, 3, 5, 7)
 }
 
+//test:extended
 func TestAMirrorNeedNotHaveDeadLettersAsEventsOrExpiredOnes(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "keep", yamlMap{"topics": yamlMap{"config": yamlMap{"max.message.bytes": "20000"}}})
@@ -292,6 +294,7 @@ func TestAMirrorNeedNotHaveDeadLettersAsEventsOrExpiredOnes(t *testing.T) {
 	c.wantEvents(4, 5, 6)
 }
 
+//test:extended
 func TestADeletedTopicOfMessagesAndRowsIsFilledBeforeNewerEvents(t *testing.T) {
 	t.Parallel()
 	c := newLostKafka(t, "mark", nil)

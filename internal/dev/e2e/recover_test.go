@@ -204,6 +204,8 @@ func TestARecoveryIsRepeatedAfterAKillAtAnyStep(t *testing.T) {
 }
 
 // The topics of the first rows are read beside the other rows, and any others afterwards.
+//
+//test:extended
 func TestATopicThatOnlyLateRowsHaveIsComparedToo(t *testing.T) {
 	t.Parallel()
 	b := startBank(t, nil)
@@ -291,6 +293,7 @@ func TestPurgedEventsAreReportedUntilTheyAreDismissed(t *testing.T) {
 	b.warns("shop-events.yaml", "")
 }
 
+//test:extended
 func TestRowsThatTheApplicationDeletesFirstAreNamedBeforehandAndAfterwards(t *testing.T) {
 	t.Parallel()
 	b := startBank(t, []string{"after: keep", "after: delete"})
@@ -305,6 +308,7 @@ func TestRowsThatTheApplicationDeletesFirstAreNamedBeforehandAndAfterwards(t *te
 	b.sh(0, "walrelay recover --dry-run -c shop-events.yaml", "cannot be repaired", "before the connector does")
 }
 
+//test:extended
 func TestAnOutboxThatIsRenamedInTheGapLosesNoEventAndOneThatIsDroppedIsNamed(t *testing.T) {
 	t.Parallel()
 	b := startBank(t, nil)
@@ -330,6 +334,7 @@ func TestAnOutboxThatIsRenamedInTheGapLosesNoEventAndOneThatIsDroppedIsNamed(t *
 	b.warns("shop-events.yaml", "outbox public.events got")
 }
 
+//test:extended
 func TestEventsAreNotSentAgainToTheTopicOfARenamedTenant(t *testing.T) {
 	t.Parallel()
 	c := newScenarioWithoutOutbox(t)
@@ -345,6 +350,7 @@ func TestEventsAreNotSentAgainToTheTopicOfARenamedTenant(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestTheEventsOfADeletedTopicAreNotSentAgain(t *testing.T) {
 	t.Parallel()
 	b := startBank(t, nil)
@@ -406,6 +412,7 @@ func TestACopyIsRefusedWhileProductionRunsAndLostCommitsAreNamed(t *testing.T) {
 	b.sh(0, dismiss, "no warning is stored")
 }
 
+//test:extended
 func TestRepeatedIDsAreNamedForAnOutboxWithoutRows(t *testing.T) {
 	t.Parallel()
 	b := startBank(t, []string{"after: keep", "after: delete"}, harness.Dedicated())
@@ -475,6 +482,7 @@ func TestLostMessagesAreNamedBeforehandAndAfterwards(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestATenantThatIsCreatedInTheGapLosesNoEvent(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
@@ -507,6 +515,8 @@ func TestATenantThatIsCreatedInTheGapLosesNoEvent(t *testing.T) {
 }
 
 // Neither table shows when its rows were written: one has no time, and a migration gives the other's old rows a new one.
+//
+//test:extended
 func TestSkippedRowsStaySkippedAndAnOutboxThatBeganEmptyHasNone(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)

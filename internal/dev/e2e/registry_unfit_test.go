@@ -6,6 +6,7 @@ import (
 	"github.com/walrelay/walrelay/internal/command/find"
 )
 
+//test:extended
 func TestARowThatDoesNotFitItsSchemaIsNotWholeUntilItIsSentAgain(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).setRegistry(yamlMap{"url": fakeRegistry(t).URL(), "compatibility": "NONE"})

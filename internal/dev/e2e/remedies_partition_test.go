@@ -9,6 +9,8 @@ import (
 )
 
 // The connector's role may publish no new table. Each table has a hidden column, or a filter for its negative ids.
+//
+//test:extended
 func TestAProtectedTableThatBecomesAPartitionKeepsArriving(t *testing.T) {
 	t.Parallel()
 	const (
@@ -73,6 +75,7 @@ ALTER TABLE PARENT ATTACH PARTITION PART_ DEFAULT; UPDATE PARENT SET color = 'fi
 	}
 }
 
+//test:extended
 func TestVerifyFailsIfRowsOfATableThatWasPartitionedDoNotArrive(t *testing.T) {
 	t.Parallel()
 	const named = ", tables: [public.cards, public.plain]"
@@ -107,6 +110,7 @@ CREATE TABLE recent PARTITION OF %[1]s DEFAULT; UPDATE %[1]s SET id = 200 WHERE 
 	}
 }
 
+//test:extended
 func TestVerifyFailsIfOneOfTwoSelectedPartitionsIsNoLongerPublished(t *testing.T) {
 	t.Parallel()
 	u, k := startWithCards(t), harness.Kafka(t)
@@ -122,6 +126,7 @@ CREATE TABLE other PARTITION OF deck DEFAULT; CREATE PUBLICATION p FOR TABLE dec
 	u.sh(4, "walrelay verify -c c.yaml", "public.deck_a: equal", "public.deck_b: refused")
 }
 
+//test:extended
 func TestAProtectedTableReturnsWhenItsPartitioningIsUndone(t *testing.T) {
 	t.Parallel()
 	for secret, source := range map[string]string{
@@ -161,6 +166,8 @@ ALTER TABLE deck ATTACH PARTITION old DEFAULT`,
 }
 
 // Its name under source.tables ends the doubt about the parent, but says nothing about the filter.
+//
+//test:extended
 func TestAFilteredTableDoesNotLoseItsFilterToAParentThatIsNamed(t *testing.T) {
 	t.Parallel()
 	u, k := startWithCards(t), harness.Kafka(t)

@@ -184,6 +184,8 @@ func TestTheScriptPublishesATableWithItsRowFilter(t *testing.T) {
 }
 
 // Without the guard, the new table waits for the script, and meanwhile the old one leaves the publication.
+//
+//test:extended
 func TestAReplacedOutboxThatWaitsForTheScriptRepeatsNoEventAndReportsTheGap(t *testing.T) {
 	t.Parallel()
 	const (

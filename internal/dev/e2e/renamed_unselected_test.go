@@ -53,6 +53,7 @@ func TestARenameThatStopsATableFailsTheStatusUntilItIsAnswered(t *testing.T) {
 	s.shows("public.sales", false)
 }
 
+//test:extended
 func TestATableThatIsArchivedOutOfTheRolesReachStopsNoOther(t *testing.T) {
 	t.Parallel()
 	s := startTableShop(t)

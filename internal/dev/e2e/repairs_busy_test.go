@@ -32,6 +32,7 @@ func TestABusyTableThatKeepsRowsIsMigratedWithoutAnOperator(t *testing.T) {
 	c.expectRecordsWith("public.t", `"op":"d"`, 0)
 }
 
+//test:extended
 func TestATopicWithTheFormerRowsOfAReloadedPartitionIsNotEqual(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, twoYears)

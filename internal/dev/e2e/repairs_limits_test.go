@@ -31,6 +31,7 @@ func TestARereadEndsAtItsFirstIncompatibleRow(t *testing.T) {
 	c.expectOutput("dismiss rows-not-deleted --table public.t --yes", 0, "a re-read would only make dead letters")
 }
 
+//test:extended
 func TestDeletedFirstEventsOfANewTenantAreReported(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{

@@ -97,6 +97,8 @@ func TestReplayTakesTimesAsItsBounds(t *testing.T) {
 }
 
 // Earlier releases could replay the WAL into the live topics. The checkpoint is that of such a replay, half way.
+//
+//test:extended
 func TestAnInterruptedReplayIntoLiveTopicsIsCleanedAndNotResumed(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)

@@ -27,6 +27,8 @@ const replayBatch = 250
 
 // After a random workload, the replay of any range equals the live records, in the same order per partition. One
 // replay is killed and resumed.
+//
+//test:extended
 func TestRandomRangesAreReplayedAsTheyWereLive(t *testing.T) {
 	t.Parallel()
 	seed := drawSeed(t)

@@ -38,6 +38,8 @@ func (c *scenario) steps(statements ...string) {
 }
 
 // The catalog at the time of the change decides what is published, both originally and in a replay.
+//
+//test:extended
 func TestReplayOfAPublicationThatWasAltered(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
@@ -147,6 +149,8 @@ func TestReplayOfRowsFromBeforeDDL(t *testing.T) {
 
 // Information missing from the WAL is not guessed. PostgreSQL's text form is used for a composite value from before
 // its type was altered, and for an array whose type was dropped.
+//
+//test:extended
 func TestReplayDoesNotGuessOldTypes(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)

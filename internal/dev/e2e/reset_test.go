@@ -65,6 +65,8 @@ func (c *scenario) resetInsteadOfRecovering(refusal string) {
 }
 
 // A development database that is dropped and created again, under its name or another one.
+//
+//test:extended
 func TestTheNameIsUsableWithARecreatedDatabase(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
@@ -100,6 +102,8 @@ func TestTheNameIsUsableWithARecreatedDatabase(t *testing.T) {
 }
 
 // The manual's steps for a lost slot: reset says what becomes of an outbox's rows, and snapshot: pending keeps them.
+//
+//test:extended
 func TestAnOutboxKeepsItsUndeliveredEventsThroughALostSlot(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, gapOutbox)

@@ -69,6 +69,8 @@ func TestARestoreOfAQuietDatabaseIsRefused(t *testing.T) {
 }
 
 // Without the topics, the remedy would be the slot's LSN, which repeats the row 0.
+//
+//test:extended
 func TestARestoreIsComparedAgainIfKafkaFailsMeanwhile(t *testing.T) {
 	t.Parallel()
 	if harness.KafkaIsReal() {
@@ -151,6 +153,8 @@ func TestLostCheckpointsAreRefusedAndTheRemedyRepeatsNothing(t *testing.T) {
 }
 
 // Checkpoints are lost when brokers fail, so that is also when a topic's leader cannot answer yet.
+//
+//test:extended
 func TestLostCheckpointsAreFoundAlthoughTheFirstSearchFails(t *testing.T) {
 	t.Parallel()
 	if harness.KafkaIsReal() {
@@ -236,6 +240,8 @@ func TestCommitsAfterARestoreAreNotSkippedWhereTheStreamWasIdle(t *testing.T) {
 }
 
 // The remedy neither skips what the restored server has committed, nor repeats what it had before.
+//
+//test:extended
 func TestTheRemedyForAShortWALResumesAtTheFirstNewCommit(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated())

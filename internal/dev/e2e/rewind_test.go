@@ -125,6 +125,8 @@ func TestRunFromLSNOnlyGoesBack(t *testing.T) {
 }
 
 // The slot stays before rows that are delivered but not marked. Setting the checkpoint must not move it past them.
+//
+//test:extended
 func TestGoingBackLeavesNoDeliveredRowUnmarked(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

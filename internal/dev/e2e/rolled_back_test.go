@@ -60,6 +60,8 @@ func TestACutBeyondItsTransactionIsRefusedUntilThePositionIsSet(t *testing.T) {
 }
 
 // The count is too high, as in a checkpoint of 37ab1bd that includes rolled-back rows.
+//
+//test:extended
 func TestTheTablesOfACutWithoutAPlaceAreRepaired(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{

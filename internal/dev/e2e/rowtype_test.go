@@ -77,6 +77,8 @@ func TestRowsOfATableWithHiddenColumnsInOtherTables(t *testing.T) {
 }
 
 // The stream does not report that a row type was altered, and row values have no field names.
+//
+//test:extended
 func TestRowValuesFromBeforeAndAfterTheirTableWasAltered(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, rowTypesSQL)

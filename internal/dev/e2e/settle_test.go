@@ -31,6 +31,7 @@ func TestAStartReturnsASettledConnector(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestAConnectorThatIsNotSettledNamesWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	for missing, held := range map[string]func(sql string) bool{
@@ -79,6 +80,8 @@ func TestAConnectorThatIsNotSettledNamesWhatIsMissing(t *testing.T) {
 }
 
 // Each of these starts would time out if it waited for a condition that cannot hold.
+//
+//test:extended
 func TestAStartWaitsOnlyForWhatIsPossible(t *testing.T) {
 	t.Parallel()
 	for name, create := range map[string]func(*testing.T) *scenario{

@@ -77,6 +77,8 @@ func TestATransactionOverATableThatIsReadWholeIsNotHeldWithoutBound(t *testing.T
 }
 
 // TestALostPrimaryVoidsWhatWasRead: the stream does not come from the primary, so it does not reveal the crash.
+//
+//test:extended
 func TestALostPrimaryVoidsWhatWasRead(t *testing.T) {
 	t.Parallel()
 	const rows = 5000

@@ -300,6 +300,8 @@ func TestARewriteOfTheTableHidesNoRows(t *testing.T) {
 }
 
 // The chunk does not see a prepared transaction, which then commits before the chunk is merged.
+//
+//test:extended
 func TestATransactionThatIsPreparedWhenTheChunkIsReadSupersedesIt(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 1000) g`,

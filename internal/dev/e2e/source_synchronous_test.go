@@ -178,6 +178,8 @@ func TestCommitsReturnAndEventsArriveWhileAnyNameIsAStandby(t *testing.T) {
 
 // The slot is older than the second publication, as after a takeover. That publication is usable only if the slot is
 // confirmed up to the last delivery, while the confirmed LSN follows a busy stream at a distance.
+//
+//test:extended
 func TestAnAdoptedSlotGetsItsSecondPublicationOnABusyServer(t *testing.T) {
 	t.Parallel()
 	c := newSynchronousScenario(t, "absent")

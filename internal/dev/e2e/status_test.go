@@ -58,6 +58,7 @@ func TestStatusOfARunningAndAStoppedConnector(t *testing.T) {
 }
 
 //test:real-kafka
+//test:extended
 func TestCatchUpTimeIsInfiniteWhileKafkaIsStalled(t *testing.T) {
 	t.Parallel()
 	k := harness.Kafka(t, harness.WithProxy(), harness.OwnKafka())

@@ -11,6 +11,8 @@ import (
 )
 
 // Only with topics.shared does a record name its table in a header.
+//
+//test:extended
 func TestTenantsShareTheReadOfTheirTopicAndKeepTheirVerdicts(t *testing.T) {
 	t.Parallel()
 	for shared, tables := range map[string]string{"refuse": "a.items", "unique-keys": "'*.items'", "source-in-key": "'*.items'"} {

@@ -93,6 +93,8 @@ func TestATopicThatWasDeletedIsFilledAgain(t *testing.T) {
 }
 
 // With an existing publication, nothing looks up the topic of a returning table before its first record.
+//
+//test:extended
 func TestARepairDeletesNoRowOfATopicThatWasDeletedBeforeItsRead(t *testing.T) {
 	t.Parallel()
 	for name, restart := range map[string]bool{"running": false, "restarted": true} {

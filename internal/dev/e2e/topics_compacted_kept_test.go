@@ -2,6 +2,7 @@ package e2e
 
 import "testing"
 
+//test:extended
 func TestCompactingATopicDeletesNoKeptRow(t *testing.T) {
 	t.Parallel()
 	keep := yamlMap{"dropped-partitions": yamlMap{"public.t": "keep"}}
@@ -41,6 +42,7 @@ func TestCompactingATopicDeletesNoKeptRow(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestATableWithoutSnapshotsMovesToSet2ByApproval(t *testing.T) {
 	t.Parallel()
 	c := newAgedTopics(t, (*scenario).catchUp)
@@ -55,6 +57,7 @@ func TestATableWithoutSnapshotsMovesToSet2ByApproval(t *testing.T) {
 	c.expectOutput("verify", 0)
 }
 
+//test:extended
 func TestATopicThatWasCompactedInSet1GetsItsLargeValues(t *testing.T) {
 	t.Parallel()
 	c := newOldRecords(t, "CREATE TABLE t (id int PRIMARY KEY, v int, body text);"+
@@ -70,6 +73,7 @@ func TestATopicThatWasCompactedInSet1GetsItsLargeValues(t *testing.T) {
 	c.catchUpWithoutWork()
 }
 
+//test:extended
 func TestARepairOfLargeValuesDeletesNoKeptRow(t *testing.T) {
 	t.Parallel()
 	c := newOldRecords(t, `CREATE TABLE t (id int PRIMARY KEY, v int, body text) PARTITION BY LIST (id);

@@ -129,6 +129,7 @@ func TestATopicThatBecomesCompactedEndsEqual(t *testing.T) {
 	}
 }
 
+//test:extended
 func TestCompactingATopicKeepsTheWarningAboutHiddenDeletes(t *testing.T) {
 	t.Parallel()
 	c := newAgedTopics(t, (*scenario).catchUp)

@@ -95,6 +95,8 @@ func TestCompactedTopicsKeepWholeRows(t *testing.T) {
 }
 
 // The checkpoint may not hold the key of a row that waits for its large value. A composite is never looked up.
+//
+//test:extended
 func TestARestartSendsOnlyTheIncompleteRowsOfATableWithAMaskedKey(t *testing.T) {
 	t.Parallel()
 	for key, c := range map[string]struct {

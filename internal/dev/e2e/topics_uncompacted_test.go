@@ -105,6 +105,8 @@ func TestOnlyTheTableOfANewUncompactedTopicWaits(t *testing.T) {
 }
 
 // Consumers have the table's rows, and the read into the new topic would not tell them which are gone.
+//
+//test:extended
 func TestTheStreamWaitsForAnUncompactedTopicThatReplacesADeletedOne(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE replaced (id int PRIMARY KEY); INSERT INTO replaced VALUES (1), (2)`)

@@ -165,6 +165,8 @@ func arrayOf(name string, value *rapid.Generator[string]) (string, *rapid.Genera
 
 // Snapshot and stream encode a row of any types identically. PostgreSQL can parse the plain format back into the
 // row.
+//
+//test:extended
 func TestRandomRowsOfRandomTypesComeBack(t *testing.T) {
 	t.Parallel()
 	for _, types := range []string{"plain", "debezium"} {

@@ -162,6 +162,8 @@ func TestRecreatedTablesAndChangedKeys(t *testing.T) {
 }
 
 // Undeliverable snapshot rows are dead-lettered or stop the connector, like streamed ones.
+//
+//test:extended
 func TestSnapshotRowsThatCannotBeDelivered(t *testing.T) {
 	t.Parallel()
 	for _, types := range []string{"plain", "debezium"} {

@@ -200,6 +200,7 @@ func (a *releasedApp) wantNoOtherTicket() {
 	}
 }
 
+//test:extended
 func TestAHealthyConnectorOfAReleaseIsNeitherRefusedNorAlarmedByTheUpgrade(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release0100), upgradeHealthyConnectors)
@@ -249,6 +250,8 @@ func upgradeHealthyConnectors(t *testing.T, release string) {
 }
 
 // The order of a read is part of its progress, so this build may not change the order that a release has chosen.
+//
+//test:extended
 func TestAReadOfPooledIDsKeepsItsOrderThroughAnUpgrade(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release0100), func(t *testing.T, release string) {
@@ -274,6 +277,8 @@ func TestAReadOfPooledIDsKeepsItsOrderThroughAnUpgrade(t *testing.T) {
 }
 
 // The ids of Debezium's table have no order, so a release stores a list of them.
+//
+//test:extended
 func TestARecoveryOfAReleaseIsFinishedForRowsWithoutAnOrder(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release0100), func(t *testing.T, release string) {

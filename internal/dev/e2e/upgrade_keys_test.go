@@ -45,6 +45,7 @@ func TestACommandKeepsTheKeysThatAReleaseHasSent(t *testing.T) {
 	c.startRefused("binary-key: false")
 }
 
+//test:extended
 func TestPollingRefusesToChangeTheKeysThatAReleaseHasSent(t *testing.T) {
 	t.Parallel()
 	for name, lines := range map[string]yamlMap{

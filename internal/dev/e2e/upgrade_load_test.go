@@ -43,6 +43,8 @@ type loadedUpgrade struct {
 }
 
 // The steps are those of "Upgrade from 0.11.0" in the changelog.
+//
+//test:extended
 func TestAnUpgradeUnderLoadLosesRepeatsAndMovesNothing(t *testing.T) {
 	t.Parallel()
 	files := []releasedFile{

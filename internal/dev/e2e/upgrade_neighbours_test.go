@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/tables/sweep"
 )
 
+//test:extended
 func TestASecondSenderIsRefusedBesideARunningRelease(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release080), func(t *testing.T, release string) {
@@ -35,6 +36,8 @@ func TestASecondSenderIsRefusedBesideARunningRelease(t *testing.T) {
 }
 
 // The release cannot read the upgraded checkpoint, but the routes are in PostgreSQL.
+//
+//test:extended
 func TestTheLastReleaseIsRefusedAsASecondSenderBesideAnUpgradedConnector(t *testing.T) {
 	t.Parallel()
 	r := startRollout(t, harness.LastRelease)
@@ -91,6 +94,7 @@ func newHalfUpgradedShards(t *testing.T, config func(shard int) yamlMap) (upgrad
 
 func routedTo(topic string) yamlMap { return yamlMap{"topics": yamlMap{"routes": tenantRoute(topic)}} }
 
+//test:extended
 func TestShardsThatDeclareTheirTopicSharedAreUpgradedOneAtATime(t *testing.T) {
 	t.Parallel()
 	upgraded, old, prefix := newHalfUpgradedShards(t, func(int) yamlMap {
@@ -105,6 +109,7 @@ func TestShardsThatDeclareTheirTopicSharedAreUpgradedOneAtATime(t *testing.T) {
 	old.expectOutput("verify", 0)
 }
 
+//test:extended
 func TestOnlyTheUpgradedConnectorKeepsOutOfTheTopicOfItsNeighbour(t *testing.T) {
 	t.Parallel()
 	topics := []string{"{prefix}.a.$1", "{prefix}.b.$1"}
@@ -119,6 +124,8 @@ func TestOnlyTheUpgradedConnectorKeepsOutOfTheTopicOfItsNeighbour(t *testing.T) 
 }
 
 // This is why docs/upgrade.md upgrades such connectors together.
+//
+//test:extended
 func TestOnlyTheUpgradedConnectorWithholdsATruncateFromATopicThatIsSharedUndeclared(t *testing.T) {
 	t.Parallel()
 	upgraded, old, prefix := newHalfUpgradedShards(t, func(int) yamlMap { return yamlMap{} })

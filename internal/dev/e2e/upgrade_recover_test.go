@@ -66,6 +66,7 @@ func recoverEventsOfRelease(t *testing.T, release string) {
 	}
 }
 
+//test:extended
 func TestRecoverRepairsATableAfterTheCheckpointOfARelease(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release090), recoverTableOfRelease)
@@ -106,6 +107,7 @@ func TestARecoveryOfAReleaseIsFinishedForKeptRows(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestARecoveryOfAReleaseIsFinishedForMarkedAndDeletedRowsAndForATable(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release0100), finishRecoveryOfRelease)
@@ -135,6 +137,7 @@ func finishRecoveryOfRelease(t *testing.T, release string) {
 	}
 }
 
+//test:extended
 func TestAMoveOfKafkaThatAReleaseBeganIsFinished(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release0110), func(t *testing.T, release string) {

@@ -196,6 +196,7 @@ func TestAReleaseDoesNotStartAfterAnUpgrade(t *testing.T) {
 	})
 }
 
+//test:extended
 func TestAStandbyOfAReleaseDoesNotTakeOverAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release080), func(t *testing.T, release string) {

@@ -77,6 +77,7 @@ func (c *scenario) leaveWarnings() []string {
 	return left
 }
 
+//test:extended
 func TestADismissalCanEndOnlyTheLossesThatBelongToNoTable(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
@@ -89,6 +90,8 @@ func TestADismissalCanEndOnlyTheLossesThatBelongToNoTable(t *testing.T) {
 }
 
 // A stopped connector applies a request at its next start, which may come after the upgrade.
+//
+//test:extended
 func TestTheWarningsOfAReleaseStayAndItsDismissalsAreApplied(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, []string{release0110}, dismissAcrossUpgrade)
@@ -128,6 +131,7 @@ func dismissAcrossUpgrade(t *testing.T, release string) {
 	}
 }
 
+//test:extended
 func TestAnIncidentOfAReleaseStaysUntilItsDismissalIsApplied(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release0110), keepIncidentAcrossUpgrade)
@@ -159,6 +163,8 @@ func keepIncidentAcrossUpgrade(t *testing.T, release string) {
 }
 
 // The command needs a streaming connector, so this one is frozen while the request is written.
+//
+//test:extended
 func TestEventsThatAReleaseWasAskedToGiveUpAreGivenUpAfterTheUpgrade(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, []string{release0110}, func(t *testing.T, release string) {
@@ -189,6 +195,7 @@ func TestEventsThatAReleaseWasAskedToGiveUpAreGivenUpAfterTheUpgrade(t *testing.
 	})
 }
 
+//test:extended
 func TestTheReceiptsOfAReleasePreventARepeat(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, releasesSince(release0100), func(t *testing.T, release string) {

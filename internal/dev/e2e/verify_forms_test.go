@@ -172,6 +172,8 @@ func verifyEveryTable(t *testing.T, variants map[string]map[string]any) {
 
 // TestVerifyOfTablesThatNoSnapshotHasRead expects an explanation for missing rows and no findings for rows changed
 // since.
+//
+//test:extended
 func TestVerifyOfTablesThatNoSnapshotHasRead(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1), (2);
@@ -411,6 +413,8 @@ func TestVerifyFoldsReplayedRecordsByTheirPosition(t *testing.T) {
 }
 
 // Constantly written keys cause no false findings, and real differences in other keys are found.
+//
+//test:extended
 func TestVerifyOfHotKeysWithoutAnEnvelope(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text, n int); INSERT INTO t SELECT g, 'v' || g, 0 FROM generate_series(1, 100) g")
@@ -476,6 +480,8 @@ func TestVerifyOfATopicThatRetentionHasCut(t *testing.T) {
 }
 
 // TestVerifyOfLeavesThatArePublishedByThemselves compares each with its own topic.
+//
+//test:extended
 func TestVerifyOfLeavesThatArePublishedByThemselves(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE tree (id int, k int, v text, PRIMARY KEY (id, k)) PARTITION BY LIST (k);

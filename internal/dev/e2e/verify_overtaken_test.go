@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+//test:extended
 func TestVerifyReadsAgainIfRetentionOvertakesIt(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, threeRows)

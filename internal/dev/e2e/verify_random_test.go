@@ -155,6 +155,8 @@ func (d *damage) changeUnpublished(n int) {
 
 // TestVerifyFindsExactlyTheRandomDamage injects differences while sessions write and the
 // connector is killed, and expects each of them and nothing else.
+//
+//test:extended
 func TestVerifyFindsExactlyTheRandomDamage(t *testing.T) {
 	t.Parallel()
 	settings := []struct {

@@ -48,6 +48,8 @@ func (b *snapshotFixture) expectReplayed(p *harness.Proc, table, begin string, w
 }
 
 // A consumer that goes by offset has an old state of one row, and a deleted row.
+//
+//test:extended
 func TestARepairCorrectsKeysThatEndWithAReplayedRecord(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
@@ -108,6 +110,8 @@ func TestVerifyFindsALostRowAfterAReplay(t *testing.T) {
 }
 
 // TestVerifyCountsReplayedRowsOnce replays tables without a key again and again.
+//
+//test:extended
 func TestVerifyCountsReplayedRowsOnce(t *testing.T) {
 	t.Parallel()
 	b, p, begin := newKeylessFixture(t)
@@ -135,6 +139,8 @@ func TestVerifyCountsReplayedRowsOnce(t *testing.T) {
 }
 
 // The replayed changes were dropped from the live stream, because the snapshot rows contain them.
+//
+//test:extended
 func TestVerifyOfReplayedRowsThatASnapshotHas(t *testing.T) {
 	t.Parallel()
 	b, p, _ := newKeylessFixture(t)

@@ -31,6 +31,7 @@ func changeOutbox(t *testing.T, entries ...map[string]any) (*snapshotFixture, *h
 	return b, p
 }
 
+//test:extended
 func TestEventsInAFormerTopicAreNotSentAgain(t *testing.T) {
 	t.Parallel()
 	for name, topics := range map[string][]string{
@@ -65,6 +66,8 @@ func TestEventsInAFormerTopicAreNotSentAgain(t *testing.T) {
 }
 
 // An update gives a row another id, for which there is no event.
+//
+//test:extended
 func TestASettingThatMovesNoEventExcusesNoMissingOne(t *testing.T) {
 	t.Parallel()
 	b, p := changeOutbox(t,

@@ -56,6 +56,7 @@ func TestASkippedTruncateExcusesOnlyTheRowsThatItMayHaveLeft(t *testing.T) {
 	b.expectRepairs(b.topic("emptied"), `{"id":1}`)
 }
 
+//test:extended
 func TestTheAuditKeepsWhatARereadHasLeftUnderSkippedTruncates(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE t (id int PRIMARY KEY)", harness.Major(max(15, harness.DefaultMajor(t))))
@@ -77,6 +78,8 @@ func TestTheAuditKeepsWhatARereadHasLeftUnderSkippedTruncates(t *testing.T) {
 }
 
 // The gap has only a delete, so the comparison finds nothing that it may send.
+//
+//test:extended
 func TestTheAuditKeepsWhatARecoveryHasLeftUnderSkippedTruncates(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE t (id int PRIMARY KEY)")

@@ -26,6 +26,7 @@ func (b *snapshotFixture) execAndSkip(p *harness.Proc, statements string) *harne
 // truncate with the same values.
 //
 //test:real-kafka
+//test:extended
 func TestVerifyOfATruncateInACompactedTopic(t *testing.T) {
 	t.Parallel()
 	for name, settings := range map[string]map[string]any{
@@ -54,6 +55,8 @@ func TestVerifyOfATruncateInACompactedTopic(t *testing.T) {
 
 // TestVerifyOfATableThatGotItsKeyLater finds the records without a key until the table has
 // been re-read.
+//
+//test:extended
 func TestVerifyOfATableThatGotItsKeyLater(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int NOT NULL, v text); INSERT INTO t SELECT g, 'v' FROM generate_series(1, 10) g")

@@ -6,6 +6,8 @@ import (
 )
 
 // Keyless rows are compared whole, although their records lack added columns and contain dropped ones.
+//
+//test:extended
 func TestVerifyOfTablesWithoutAKeyWhoseColumnsChange(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE k (a int, gone int); ALTER TABLE k REPLICA IDENTITY FULL; INSERT INTO k VALUES (1, 7), (2, 8), (2, 8), (3, 9);

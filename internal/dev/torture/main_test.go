@@ -32,31 +32,31 @@ func TestFixedWorldsRecoverFromLostSlots(t *testing.T) {
 // These seeds have Debezium's table and pooled ids, which lose their slot in a promotion after events have expired. In
 // the third, a tenant's outbox gets its mark column late.
 //
-//test:slow
+//test:extended
 func TestFixedWorldsOfEachLayoutRecoverFromLostSlots(t *testing.T) {
 	survive(t, "-seeds", "5053,5038,5112", "-faults", "0", "-restricted", "0", "-lost-slots", "-layouts", "100")
 }
 
 // Each of the four changes fits the world of this seed. It has an anchor slot, and a planned stop before the move.
 //
-//test:slow
+//test:extended
 func TestAFixedWorldSurvivesChangesOfKafka(t *testing.T) {
 	survive(t, "-seeds", "7222", "-faults", "0", "-restricted", "0", "-kafka-changes", "all", "-without", upgradeFault)
 }
 
 // The world of this seed has synchronous_standby_names = '*'.
 //
-//test:slow
+//test:extended
 func TestAFixedWorldLeavesItsCommitsToTheSynchronousStandby(t *testing.T) {
 	survive(t, "-seeds", "3", "-faults", "0", "-restricted", "0", "-synchronous")
 }
 
-//test:slow
+//test:extended
 func TestRestrictedWorldsSurviveTheirFaults(t *testing.T) {
 	survive(t, "-seed", "100", "-worlds", "2", "-faults", "8", "-restricted", "100")
 }
 
-//test:slow
+//test:extended
 func TestWorldsThatRefuseLikeAuroraSurviveTheirFaults(t *testing.T) {
 	survive(t, "-seeds", "230,234", "-faults", "8", "-restricted", "0", "-aurora", "-lost-slots", "-outboxes",
 		"-without", "postgres-restore,"+upgradeFault)
