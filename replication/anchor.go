@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // AnchorSuffix is appended to a slot's name to form the name of its anchor slot.
@@ -84,7 +85,7 @@ func AdvanceSlot(ctx context.Context, conn *pgx.Conn, name string, lsn checkpoin
 
 // ReplayFloor returns the position of the slowest running replay, or 0 if none is running.
 func ReplayFloor(ctx context.Context, conn *pgx.Conn, slot string) (floor checkpoint.LSN, err error) {
-	err = queryPrepared(ctx, conn, `SELECT coalesce(min(confirmed_flush_lsn), '0/0')::text
+	err = postgres.QueryRow(ctx, conn, `SELECT coalesce(min(confirmed_flush_lsn), '0/0')::text
   FROM pg_catalog.pg_replication_slots
  WHERE temporary AND active AND starts_with(slot_name::text, $1)`, replaySlotPrefix(slot)).Scan(scanLSN(&floor))
 	if err != nil {
@@ -104,7 +105,7 @@ type WALRetention struct {
 // ReadWALRetention queries the server. It is cheap enough to call every few seconds.
 func ReadWALRetention(ctx context.Context, conn *pgx.Conn) (r WALRetention, err error) {
 	var idle float64
-	err = queryPrepared(ctx, conn, `
+	err = postgres.QueryRow(ctx, conn, `
 SELECT clock_timestamp(),
        (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE `+catalogsql.WALFlushed+` END)::text,
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('max_slot_wal_keep_size')),

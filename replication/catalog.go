@@ -90,30 +90,25 @@ func (d Database) Source() checkpoint.Source {
 	return checkpoint.Source{SystemID: d.SystemID, Database: d.Name, Timeline: d.Timeline}
 }
 
-func databaseSQL() string {
-	return `
-SELECT d.datname::text,
+// walEndSQL selects the arguments of RecordEnd.
+const walEndSQL = catalogsql.WALEndQuery + `,
+       current_setting('wal_block_size')::int, pg_size_bytes(current_setting('wal_segment_size'))`
+
+const databaseSQL = walEndSQL + `,
+       current_database()::text,
        current_setting('server_version_num')::int,
        current_setting('wal_level'),
        pg_is_in_recovery(),
-       (CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_wal_replay_lsn(), '0/0')
-         ELSE ` + catalogsql.WALEnd + ` END)::text,
-       current_setting('wal_block_size')::int,
-       pg_size_bytes(current_setting('wal_segment_size')),
        current_setting('max_replication_slots')::int,
        (SELECT count(*)::int FROM pg_catalog.pg_replication_slots),
        current_setting('max_wal_senders')::int,
        current_setting('max_slot_wal_keep_size'),
        r.rolname::text, r.rolsuper,
-       r.rolreplication OR EXISTS (SELECT FROM pg_catalog.pg_roles g
-                                    WHERE g.rolname = 'rds_replication' AND pg_has_role(g.oid, 'USAGE')),
-       has_database_privilege(d.oid, 'CREATE'),
-       ` + catalogsql.Grantee("current_user") + `::text, o.name::text, has_database_privilege(o.name, d.oid, 'CREATE'),
+       r.rolreplication OR pg_has_role(to_regrole('rds_replication'), 'USAGE') IS TRUE,
+       has_database_privilege(current_database(), 'CREATE'),
+       EXISTS (SELECT FROM pg_catalog.pg_auth_members WHERE member = r.oid),
        pg_snapshot_xmax(pg_current_snapshot())::text
-  FROM pg_catalog.pg_database d, pg_catalog.pg_roles r,
-       (SELECT ` + catalogsql.PublicationOwner("current_user") + ` OFFSET 0) o (name)
- WHERE d.datname = current_database() AND r.rolname = current_user`
-}
+  FROM pg_catalog.pg_roles r WHERE r.rolname = current_user`
 
 // timelineSQL reads the timeline from the control file. From a promotion until the next checkpoint, only the end of
 // the recovery has the new one. Aurora is not asked, because it is not known to keep that file up to date.
@@ -124,24 +119,56 @@ SELECT greatest(c.timeline_id, r.min_recovery_end_timeline)
 // ReadDatabase reads what the checks before a start need. It changes nothing.
 func ReadDatabase(ctx context.Context, conn *pgx.Conn) (Database, error) {
 	var d Database
-	var block, segment uint64
-	err := conn.QueryRow(ctx, databaseSQL()).Scan(&d.Name, &d.Version, &d.WALLevel, &d.InRecovery,
-		scanLSN(&d.WALEnd), &block, &segment, &d.MaxSlots, &d.Slots, &d.MaxWALSenders, &d.MaxSlotKeep,
-		&d.Role.Name, &d.Role.Superuser, &d.Role.Replication, &d.Role.Create,
-		&d.Role.Grantee, &d.Role.Owner, &d.Role.OwnerCreate, scanXID(&d.TransactionEnd))
+	// A managed service may refuse either of these statements.
+	const systemSQL = `SELECT system_identifier::text FROM pg_catalog.pg_control_system()`
+	optional := func(sql string, dest any) func() error {
+		return func() error {
+			_, err := postgres.Optional(ctx, conn, sql, nil, dest)
+			return err
+		}
+	}
+	err := postgres.Together(ctx, conn,
+		func() error { return d.read(ctx, conn) }, optional(systemSQL, &d.SystemID), optional(timelineSQL, &d.Timeline))
 	if err != nil {
 		return Database{}, fmt.Errorf("read database: %w", err)
 	}
-	d.WALEnd = RecordEnd(d.WALEnd, block, segment)
-	// Separate statements, because a managed service may refuse either.
-	const systemSQL = `SELECT system_identifier::text FROM pg_catalog.pg_control_system()`
-	if _, err := postgres.Optional(ctx, conn, systemSQL, nil, &d.SystemID); err != nil {
-		return Database{}, fmt.Errorf("read system identifier: %w", err)
-	}
-	if _, err := postgres.Optional(ctx, conn, timelineSQL, nil, &d.Timeline); err != nil {
-		return Database{}, fmt.Errorf("read timeline: %w", err)
-	}
 	return d, nil
+}
+
+func (d *Database) read(ctx context.Context, conn *pgx.Conn) error {
+	var block, segment uint64
+	var hasGroups bool
+	r := &d.Role
+	err := postgres.QueryRow(ctx, conn, databaseSQL).Scan(scanLSN(&d.WALEnd), &block, &segment,
+		&d.Name, &d.Version, &d.WALLevel, &d.InRecovery, &d.MaxSlots, &d.Slots, &d.MaxWALSenders, &d.MaxSlotKeep,
+		&r.Name, &r.Superuser, &r.Replication, &r.Create, &hasGroups, scanXID(&d.TransactionEnd))
+	d.WALEnd = RecordEnd(d.WALEnd, block, segment)
+	r.Grantee, r.Owner, r.OwnerCreate = r.Name, r.Name, r.Create
+	if err != nil || !hasGroups { // the next query takes long to plan
+		return err
+	}
+	return postgres.QueryRow(ctx, conn, `
+SELECT `+catalogsql.Grantee("current_user")+`::text, o.name::text,
+       has_database_privilege(o.name, current_database(), 'CREATE')
+  FROM (SELECT `+catalogsql.PublicationOwner("current_user")+` OFFSET 0) o (name)`).
+		Scan(&r.Grantee, &r.Owner, &r.OwnerCreate)
+}
+
+// ReadGrantee returns Role.Grantee. Its query takes long to plan, so call it only for a remedy that is needed.
+func ReadGrantee(ctx context.Context, conn *pgx.Conn) (name string, err error) {
+	if err := postgres.QueryOnce(ctx, conn, "SELECT "+catalogsql.Grantee("current_user")).Scan(&name); err != nil {
+		return "", fmt.Errorf("read the role's groups: %w", err)
+	}
+	return name, nil
+}
+
+// ReadWALEnd returns Database.WALEnd.
+func ReadWALEnd(ctx context.Context, conn *pgx.Conn) (end checkpoint.LSN, err error) {
+	var block, segment uint64
+	if err := postgres.QueryRow(ctx, conn, walEndSQL).Scan(scanLSN(&end), &block, &segment); err != nil {
+		return 0, fmt.Errorf("read WAL end: %w", err)
+	}
+	return RecordEnd(end, block, segment), nil
 }
 
 const (
@@ -272,7 +299,7 @@ const keyColumnsSQL = `
 // PrimaryKeys returns the primary key columns of all tables and partitions, in column order. They are needed if
 // RELATION does not identify the primary key.
 func PrimaryKeys(ctx context.Context, conn *pgx.Conn) (map[uint32][]string, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 SELECT i.indrelid, ARRAY(`+keyColumnsSQL+`)
   FROM pg_catalog.pg_index i WHERE i.indisprimary AND i.indisvalid AND i.indrelid >= 16384`)
 	keys, err := collectMap[uint32, []string](rows)
@@ -294,7 +321,7 @@ func names(tables []Table, limit int) string {
 // PrimaryKey returns the primary key columns of a table in column order, or nil. found is false if the table no
 // longer exists.
 func PrimaryKey(ctx context.Context, conn *pgx.Conn, oid uint32) (columns []string, found bool, err error) {
-	err = conn.QueryRow(ctx, `
+	err = postgres.QueryRow(ctx, conn, `
 SELECT (SELECT ARRAY(`+keyColumnsSQL+`)
           FROM pg_catalog.pg_index i WHERE i.indisprimary AND i.indisvalid AND i.indrelid = $1::oid),
        EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid = $1::oid)`, oid).Scan(&columns, &found)
@@ -357,7 +384,7 @@ type WAL struct {
 // ReadWAL measures the lag; it is cheap enough for once a second.
 func ReadWAL(ctx context.Context, conn *pgx.Conn, slot string) (WAL, error) {
 	var w WAL
-	err := queryPrepared(ctx, conn, `
+	err := postgres.QueryRow(ctx, conn, `
 SELECT pg_catalog.clock_timestamp(), w.lsn::text,
        coalesce((SELECT (w.lsn - s.restart_lsn)::int8 FROM pg_catalog.pg_replication_slots s
                   WHERE s.slot_name = $1), 0),

@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // ColumnDescription is what the catalog adds to a column of a Relation.
@@ -31,7 +32,7 @@ func DescribeColumns(ctx context.Context, conn *Conn, c *Change) ([]ColumnDescri
 	if c.Txn != nil {
 		xid = new(uint32(c.Txn.XID))
 	}
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 SELECT coalesce(nullif(pg_catalog.format_type(c.type, c.mod), '???'), ''), `+catalogsql.HasNoNull("a")+` IS FALSE,
        a.attnum IS NULL OR (pg_catalog.age(a.xmin) BETWEEN 0 AND pg_catalog.age($5::xid) - 1) IS TRUE
   FROM unnest($2::text[], $3::oid[], $4::int4[]) WITH ORDINALITY c (name, type, mod, n)

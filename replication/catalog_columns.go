@@ -102,7 +102,7 @@ type Attribute struct {
 // Attributes returns all columns that a table ever had, in the order of their numbers. A dropped table has none.
 func Attributes(ctx context.Context, conn *pgx.Conn, oid uint32) ([]Attribute, error) {
 	// prattrs exists from PostgreSQL 15 on; see UnsentColumns.
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 SELECT CASE WHEN a.attisdropped THEN '' ELSE a.attname::text END, a.attisdropped,
        a.attgenerated <> '' OR EXISTS (
          SELECT FROM pg_catalog.pg_publication_rel r

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // PostgreSQL labels an old row with the replica identity of the published table, but fills it according to the
@@ -80,13 +81,17 @@ SELECT f.oid, f.relkind = 'p', coalesce(array_agg(DISTINCT a.attname::text) FILT
   LEFT JOIN LATERAL ` + PartitionTreeSQL("CASE f.relkind WHEN 'p' THEN f.oid END") + ` t ON t.isleaf
   LEFT JOIN pg_catalog.pg_index i ON i.indrelid = t.relid AND i.indisunique AND i.indimmediate AND i.indpred IS NULL
   LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey)
- WHERE f.relkind IN ('r', 'p') AND f.oid >= 16384 AND ($1::oid = 0 AND f.relreplident = 'f' OR f.oid = $1)
+ WHERE f.relkind IN ('r', 'p') AND f.oid >= 16384 AND %s
  GROUP BY 1, 2`
 
 // LeafColumns reads the results for LeafLookup, by table. It covers all tables with REPLICA IDENTITY FULL, or only
 // oid if that is not 0. That table may have had FULL only at the time that the stream is sending.
 func LeafColumns(ctx context.Context, conn *pgx.Conn, oid uint32) (map[uint32][]string, error) {
-	rows := catalogsql.Query(ctx, conn, leafColumnsSQL, oid)
+	which, args := "f.relreplident = 'f'", []any{}
+	if oid != 0 {
+		which, args = "f.oid = $1", []any{oid}
+	}
+	rows := postgres.Query(ctx, conn, fmt.Sprintf(leafColumnsSQL, which), args...)
 	leaves := map[uint32][]string{}
 	var (
 		table       uint32
@@ -123,36 +128,27 @@ type LeafIndex struct {
 	Columns []string `json:"columns"`
 }
 
+// leafIdentitiesSQL looks up the indexes of each partition. A list of all would be searched once for each.
 var leafIdentitiesSQL = `
-WITH leaf AS (
-  SELECT root.oid AS root, l.oid, n.nspname::text AS schema, l.relname::text AS name, l.relreplident
-    FROM unnest($1::oid[]) root(oid)
-   CROSS JOIN LATERAL ` + PartitionTreeSQL("root.oid") + ` t
-    JOIN pg_catalog.pg_class l ON l.oid = t.relid AND l.relkind = 'r'
-    JOIN pg_catalog.pg_namespace n ON n.oid = l.relnamespace
-), index AS (
-  SELECT i.indrelid, i.indexrelid, c.relname, i.indisprimary, i.indisreplident,
-         array_agg(a.attname::text ORDER BY a.attnum) AS columns,
-         bool_and(` + catalogsql.HasNoNull("a") + `) AS has_no_null
-    FROM leaf
-    JOIN pg_catalog.pg_index i ON i.indrelid = leaf.oid
-    JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
-    JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey)
-     AND array_position(i.indkey, a.attnum) < i.indnkeyatts
-   WHERE ` + catalogsql.UniqueIndex + ` AND i.indexprs IS NULL
-   GROUP BY 1, 2, 3, 4, 5
-)
-SELECT leaf.root, leaf.schema, leaf.name, leaf.relreplident::text,
-       coalesce((SELECT i.columns FROM index i WHERE i.indrelid = leaf.oid
-                   AND ` + catalogsql.IdentityIndex("leaf") + `), '{}'),
-       coalesce((SELECT jsonb_agg(jsonb_build_object('name', i.relname, 'primary', i.indisprimary, 'columns', i.columns)
-                                  ORDER BY i.indisprimary DESC, i.relname)
-                   FROM index i WHERE i.indrelid = leaf.oid AND i.has_no_null), '[]')
-  FROM leaf ORDER BY leaf.root, leaf.schema, leaf.name`
+SELECT root, n.nspname::text, l.relname::text, l.relreplident::text,
+       coalesce(found.identity, '{}'), coalesce(found.indexes, '[]')
+  FROM unnest($1::oid[]) root CROSS JOIN LATERAL ` + PartitionTreeSQL("root") + ` t
+  JOIN pg_catalog.pg_class l ON l.oid = t.relid AND l.relkind = 'r'
+  JOIN pg_catalog.pg_namespace n ON n.oid = l.relnamespace, LATERAL (
+       SELECT max(k.columns) FILTER (WHERE ` + catalogsql.IdentityIndex("l") + `) AS identity,
+              jsonb_agg(jsonb_build_object('name', x.relname, 'primary', i.indisprimary, 'columns', k.columns)
+                        ORDER BY i.indisprimary DESC, x.relname) FILTER (WHERE k.has_no_null) AS indexes
+         FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid, LATERAL (
+              SELECT array_agg(a.attname::text ORDER BY a.attnum) AS columns,
+                     bool_and(` + catalogsql.HasNoNull("a") + `) AS has_no_null
+                FROM pg_catalog.pg_attribute a
+               WHERE a.attrelid = i.indrelid AND a.attnum > 0 AND array_position(i.indkey, a.attnum) < i.indnkeyatts) k
+        WHERE i.indrelid = l.oid AND ` + catalogsql.UniqueIndex + ` AND i.indexprs IS NULL) found
+ ORDER BY 1, 2, 3`
 
 // LeafIdentities reads the replica identities of the partitions of these tables.
 func LeafIdentities(ctx context.Context, conn *pgx.Conn, roots []uint32) ([]LeafIdentity, error) {
-	rows := catalogsql.Query(ctx, conn, leafIdentitiesSQL, roots)
+	rows := postgres.Query(ctx, conn, leafIdentitiesSQL, roots)
 	leaves, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (l LeafIdentity, err error) {
 		var identity string
 		if err := row.Scan(&l.Root, &l.Schema, &l.Name, &identity, &l.Columns, &l.Indexes); err != nil {

@@ -42,7 +42,7 @@ SELECT ` + keyNamesSQL + `
 // primary key, or else the first unique index. An index is left out if two rows could share its values, or if a
 // partition may not publish them.
 func ImpliedKeys(ctx context.Context, conn *Conn, tables []uint32) (keys map[uint32][]string, err error) {
-	err = conn.QueryRow(ctx, `SELECT json_object_agg(c.oid, k.names)
+	err = postgres.QueryRow(ctx, conn, `SELECT json_object_agg(c.oid, k.names)
   FROM pg_catalog.pg_class c, LATERAL (`+impliedKeySQL+`) k (names) WHERE c.oid = ANY ($1)`, tables).Scan(&keys)
 	if err != nil {
 		return nil, fmt.Errorf("read unique indexes: %w", err)
@@ -64,10 +64,7 @@ SELECT json_object_agg(c.oid, json_build_object('implied', (` + impliedKeySQL + 
                 LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum AND a.attgenerated = ''
                WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)))
   FROM pg_catalog.pg_class c WHERE c.oid = ANY ((SELECT $1::oid[])::oid[])`
-	if err = postgres.Prepare(ctx, conn, query); err == nil { // it may run for each RELATION message
-		err = conn.QueryRow(ctx, query, tables).Scan(&keys)
-	}
-	if err != nil {
+	if err := postgres.QueryRow(ctx, conn, query, tables).Scan(&keys); err != nil {
 		return nil, fmt.Errorf("read key definitions: %w", err)
 	}
 	return keys, nil

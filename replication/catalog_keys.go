@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // UniqueIndex is a unique index on plain columns.
@@ -18,7 +19,7 @@ type UniqueIndex struct {
 
 // DeferrableIndexes returns all unique indexes of the tables that have a deferrable one.
 func DeferrableIndexes(ctx context.Context, conn *pgx.Conn) (map[uint32][]UniqueIndex, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 SELECT i.indrelid, ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a
                           WHERE a.attrelid = i.indrelid AND array_position(i.indkey, a.attnum) < i.indnkeyatts),
        NOT i.indimmediate
@@ -38,7 +39,7 @@ SELECT i.indrelid, ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a
 
 // GeneratedIdentities returns the tables whose replica identity is an index with a generated column.
 func GeneratedIdentities(ctx context.Context, conn *pgx.Conn) (tables []uint32, err error) {
-	err = conn.QueryRow(ctx, `
+	err = postgres.QueryRow(ctx, conn, `
 SELECT coalesce(array_agg(DISTINCT c.oid), '{}')
   FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class c ON c.oid = i.indrelid
   JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND array_position(i.indkey, a.attnum) < i.indnkeyatts

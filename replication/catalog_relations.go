@@ -70,7 +70,7 @@ func LeavesWithoutIdentity(ctx context.Context, conn *pgx.Conn, roots []uint32) 
 	if len(roots) == 0 {
 		return nil, nil
 	}
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 SELECT root, n.nspname::text, l.relname::text
   FROM unnest($1::oid[]) AS root CROSS JOIN LATERAL `+PartitionTreeSQL("root")+` t
   JOIN pg_catalog.pg_class l ON l.oid = t.relid AND l.relkind = 'r'
@@ -102,7 +102,7 @@ type Access struct {
 
 // ReadAccess returns the Access for each table, by OID.
 func ReadAccess(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]Access, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 SELECT c.oid, `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
   FROM pg_catalog.pg_class c WHERE c.oid = ANY ($1)`, oids)
 	access := make(map[uint32]Access, len(oids))

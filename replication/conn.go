@@ -89,8 +89,8 @@ func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx
 	if err := prepareConfig(&cfg.Config, dsn, appName, opts); err != nil {
 		return nil, err
 	}
-	// Do not cache prepared statements. The queries are rare, and after DDL a cached one would fail with "cached
-	// plan must not change result type".
+	// After DDL, a cached query of a user's table would fail with "cached plan must not change result type". So only
+	// postgres.QueryRow keeps statements, which is for the catalogs.
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
 	cfg.StatementCacheCapacity, cfg.DescriptionCacheCapacity = 0, 0
 	if postgres.ForPooler(&cfg.Config) {
@@ -140,8 +140,8 @@ func afterConnectReplication(ctx context.Context, conn *pgconn.PgConn) error {
 
 // limitSenderTimeout makes the server detect within 40 s that status updates, sent every second, have stopped.
 // Until then it holds the slot.
-const limitSenderTimeout = `, (SELECT set_config('wal_sender_timeout', '40s', false)
-  FROM pg_catalog.pg_settings WHERE name = 'wal_sender_timeout' AND (setting = '0' OR setting::int > 40000))`
+const limitSenderTimeout = `, CASE WHEN current_setting('wal_sender_timeout')::interval NOT BETWEEN '1ms' AND '40s'
+  THEN set_config('wal_sender_timeout', '40s', false) END`
 
 // ConnectReplication opens a walsender connection. It returns the same errors as Connect, and a *checkpoint.Refusal
 // if the role lacks the REPLICATION attribute.
@@ -316,20 +316,3 @@ func cutScheme(dsn string) (string, bool) {
 	}
 	return strings.CutPrefix(dsn, "postgresql://")
 }
-
-// queryPrepared is QueryRow for the queries that a connector repeats every few seconds. Planning them would be most of
-// what an idle connector costs the server. sql must be constant and read no user table, so that DDL cannot break it.
-func queryPrepared(ctx context.Context, conn *pgx.Conn, sql string, args ...any) pgx.Row {
-	if postgres.Pooled(conn) { // the next session would not know the statement
-		return conn.QueryRow(ctx, sql, args...)
-	}
-	if _, err := conn.Prepare(ctx, sql, sql); err != nil { // only the first call on a connection reaches the server
-		return failedRow{err}
-	}
-	return conn.QueryRow(ctx, sql, args...)
-}
-
-type failedRow struct{ err error }
-
-// Scan implements pgx.Row.
-func (r failedRow) Scan(...any) error { return r.err }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // RunningTransaction is a transaction with an xid, somewhere in the cluster, for which
@@ -57,7 +58,7 @@ func running(ctx context.Context, conn *pgx.Conn, pid uint32) ([]RunningTransact
 
 // runningIn is running. Unless cluster is set, it omits the transactions of other databases.
 func runningIn(ctx context.Context, conn *pgx.Conn, pid uint32, cluster bool) ([]RunningTransaction, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 WITH waits AS (
   SELECT l.transactionid AS xid FROM pg_catalog.pg_locks l
    WHERE l.pid = $1 AND l.locktype = 'transactionid' AND NOT l.granted
@@ -116,7 +117,7 @@ func OpenHorizon(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 // counter itself, and reads it under the lock that assigns xids.
 func RunningBound(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 	var next nextXID
-	if err := conn.QueryRow(ctx, "SELECT "+nextXIDSQL).Scan(&next.age, scanXID(&next.near)); err != nil {
+	if err := postgres.QueryRow(ctx, conn, "SELECT "+nextXIDSQL).Scan(&next.age, scanXID(&next.near)); err != nil {
 		return 0, fmt.Errorf("read the next xid: %w", err)
 	}
 	return next.xid(), nil
@@ -181,7 +182,7 @@ type horizonReading struct {
 // functions run, and a transaction leaves the snapshot's list only after its commit record is in the WAL.
 func readHorizon(ctx context.Context, conn *pgx.Conn, xmin string) (h horizonReading, err error) {
 	var block, segment uint64
-	err = conn.QueryRow(ctx, `SELECT `+xmin+`::text, pg_snapshot_xmax(pg_current_snapshot())::text,
+	err = postgres.QueryRow(ctx, conn, `SELECT `+xmin+`::text, pg_snapshot_xmax(pg_current_snapshot())::text,
        `+catalogsql.WALEnd+`::text,
        current_setting('wal_block_size')::int, pg_size_bytes(current_setting('wal_segment_size'))`).
 		Scan(scanXID(&h.xmin), scanXID(&h.xmax), scanLSN(&h.end), &block, &segment)

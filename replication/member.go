@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Members is the result of ReadMembers.
@@ -22,11 +23,18 @@ type Members struct {
 func ReadMembers(
 	ctx context.Context, conn *pgx.Conn, slot string, publications []string, tables []uint32,
 ) (Members, error) {
-	wal, err := ReadWAL(ctx, conn, slot) // first, so that the result is valid at least up to this LSN
+	var wal WAL
+	var rows pgx.Rows
+	err := postgres.Together(ctx, conn, func() (err error) {
+		wal, err = ReadWAL(ctx, conn, slot) // first, so that the result is valid at least up to this LSN
+		return err
+	}, func() error {
+		rows = postgres.Query(ctx, conn, membersSQL(ServerMajor(conn.PgConn())), tables, publications)
+		return nil // ForEachRow returns the error
+	})
 	if err != nil {
 		return Members{}, err
 	}
-	rows := catalogsql.Query(ctx, conn, membersSQL(ServerMajor(conn.PgConn())), tables, publications)
 	var (
 		horizon uint64
 		m       checkpoint.Member

@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Rewrite describes a table whose file has changed since an earlier catalog poll.
@@ -77,7 +78,7 @@ type leafFile struct {
 
 // keptRows reports whether a file or row from before the horizon shows that ALTER TABLE has not rewritten the table.
 func keptRows(ctx context.Context, tx pgx.Tx, oid uint32, horizon string) (kept bool, err error) {
-	rows := catalogsql.Query(ctx, tx, `
+	rows := postgres.Query(ctx, tx.Conn(), `
 WITH RECURSIVE tree (oid) AS (
   SELECT $1::oid
    UNION ALL

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // unloggedSQL continues the WITH list of membersSQL. It lists the unlogged leaves of each partitioned table.
@@ -26,7 +27,7 @@ unlogged AS (
 func wasSetLogged(
 	ctx context.Context, conn *pgx.Conn, oid uint32, before checkpoint.CatalogPoll,
 ) (found bool, err error) {
-	err = conn.QueryRow(ctx, `
+	err = postgres.QueryRow(ctx, conn, `
 WITH RECURSIVE tree (oid, attached) AS (
   SELECT $1::oid, 2147483647
    UNION ALL
@@ -56,7 +57,7 @@ SELECT EXISTS (
 func mayBeSetLogged(ctx context.Context, conn *pgx.Conn, oid uint32, before checkpoint.CatalogPoll) (bool, error) {
 	horizon := uint32(before.Horizon)
 	var leaves []uint32
-	err := conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, conn, `
 SELECT array_agg(c.oid) FROM pg_catalog.pg_class c
  WHERE c.oid IN (SELECT $1::oid UNION SELECT relid::oid FROM `+PartitionTreeSQL("$1::oid")+` t)
    AND c.relkind = 'r' AND c.relpersistence = 'p' AND c.reltoastrelid = 0 AND c.relfilenode <> c.oid

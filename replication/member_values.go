@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // columnsSQL is checkpoint.Member.Columns of table r, without former names.
@@ -85,7 +87,7 @@ func labelRenamed(ctx context.Context, conn *pgx.Conn, old, now []string) (renam
   SELECT enumtypid, xmin FROM pg_catalog.pg_enum WHERE enumtypid = split_part(o, ':', 1)::oid
    ORDER BY ` + order + ` LIMIT split_part(o, ':', 2)::int) e GROUP BY e.enumtypid)`
 	}
-	err = conn.QueryRow(ctx, `
+	err = postgres.QueryRow(ctx, conn, `
 SELECT EXISTS (
   SELECT FROM unnest($1::text[]) o JOIN unnest($2::text[]) n ON split_part(o, ':', 1) = split_part(n, ':', 1) AND o <> n
    WHERE o <> `+oldest("oid")+` AND o <> `+oldest("age(xmin) DESC")+`)`, old, now).Scan(&renamed)

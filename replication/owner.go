@@ -12,7 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/checkpoint/advise"
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Owner is the connector that keeps a managed publication in sync with its source.tables. There is only one,
@@ -94,29 +94,24 @@ type Claims struct {
 
 // ReadClaims reads the owners of all publications of the database.
 func ReadClaims(ctx context.Context, conn *pgx.Conn, self Owner) (Claims, error) {
+	results := postgres.QueryEach(ctx, conn, `
+SELECT slot_name::text, database::text, active, coalesce(confirmed_flush_lsn, '0/0')::text, current_database()::text
+  FROM pg_catalog.pg_replication_slots WHERE database IS NOT NULL`, `
+SELECT pubname::text, coalesce(pg_catalog.obj_description(oid, 'pg_publication'), '')
+  FROM pg_catalog.pg_publication ORDER BY 1`)
 	c := Claims{Self: self, Slots: map[string]Slot{}}
 	var slot Slot
 	var database string
-	rows := catalogsql.Query(ctx, conn, `SELECT slot_name::text, database::text, active,
-       coalesce(confirmed_flush_lsn, '0/0')::text,
-       current_database()::text FROM pg_catalog.pg_replication_slots WHERE database IS NOT NULL`)
 	columns := []any{&slot.Name, &slot.Database, &slot.Active, scanLSN(&slot.ConfirmedFlush), &database}
-	_, err := pgx.ForEachRow(rows, columns, func() error {
-		c.Slots[slot.Name] = slot
-		return nil
-	})
-	if err != nil {
+	if err := results[0].ForEach(columns, func() { c.Slots[slot.Name] = slot }); err != nil {
 		return c, fmt.Errorf("read the slots of publications' owners: %w", err)
 	}
-	rows = catalogsql.Query(ctx, conn, `
-SELECT pubname::text, coalesce(pg_catalog.obj_description(oid, 'pg_publication'), '')
-  FROM pg_catalog.pg_publication ORDER BY 1`)
-	c.List, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (claim Claim, err error) {
-		err = row.Scan(&claim.Publication, &claim.Comment)
+	var claim Claim
+	err := results[1].ForEach([]any{&claim.Publication, &claim.Comment}, func() {
 		claim.Owner = parseOwner(claim.Comment)
 		theirs, found := c.Slots[claim.Owner.Slot]
 		claim.SlotFound = found && theirs.Database == database
-		return claim, err
+		c.List = append(c.List, claim)
 	})
 	if err != nil {
 		return c, fmt.Errorf("read the owners of publications: %w", err)
@@ -354,7 +349,7 @@ func Release(ctx context.Context, conn *pgx.Conn, self Owner, publication string
 	}
 	rest := strings.ReplaceAll(strings.ReplaceAll(claim.Comment, " ("+self.record()+")", ""), self.record(), "")
 	var standby bool
-	if err := conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&standby); err != nil || standby {
+	if err := postgres.QueryRow(ctx, conn, "SELECT pg_is_in_recovery()").Scan(&standby); err != nil || standby {
 		return err // a standby cannot write; the record does no harm
 	}
 	statement := "COMMENT ON PUBLICATION " + quote(publication) + " IS " + QuoteLiteral(rest)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // This file looks into the files of tables, to tell a compacted one from a truncated one.
@@ -80,7 +80,7 @@ func markEmpty(ctx context.Context, conn *pgx.Conn, trees []PartitionTree) error
 		return nil
 	}
 	err := inspect(ctx, conn, func(tx pgx.Tx) error {
-		files, err := collectMap[uint32, uint32](catalogsql.Query(ctx, tx, emptyFilesSQL, oids))
+		files, err := collectMap[uint32, uint32](postgres.Query(ctx, tx.Conn(), emptyFilesSQL, oids))
 		for oid, file := range files {
 			leaves[oid].Empty = leaves[oid].File == file
 		}

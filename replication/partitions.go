@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/postgres"
 )
 
@@ -61,7 +60,7 @@ func PartitionTrees(
 	}
 	var trees []PartitionTree
 	var now string
-	err := conn.QueryRow(ctx, partitionTreesSQL(ServerMajor(conn.PgConn())), tables, publications, digest, mayBeReplayed).
+	err := postgres.QueryRow(ctx, conn, partitionTreesSQL(ServerMajor(conn.PgConn())), tables, publications, digest, mayBeReplayed).
 		Scan(&trees, &now)
 	if err == nil {
 		err = markEmpty(ctx, conn, trees)
@@ -90,21 +89,27 @@ func partitionTreesSQL(major int) string {
 		schemas = "LEFT JOIN pg_catalog.pg_publication_namespace n ON n.pnpubid = p.oid AND n.pnnspid = c.relnamespace"
 		inSchema = " OR n.oid IS NOT NULL"
 	}
+	// OFFSET keeps this a lookup. A join may compare each partition with every other one.
+	linkOf := func(oid string) string {
+		return `LATERAL (SELECT inhrelid AS oid, inhparent AS parent, xmin FROM pg_catalog.pg_inherits
+                    WHERE inhrelid = ` + oid + ` AND NOT inhdetachpending OFFSET 0) l`
+	}
 	return `
-WITH RECURSIVE link AS (
-  SELECT inhrelid AS oid, inhparent AS parent, xmin FROM pg_catalog.pg_inherits WHERE NOT inhdetachpending
-), root AS (
+WITH RECURSIVE root AS (
   SELECT c.oid, c.relkind FROM pg_catalog.pg_class c
    WHERE c.oid = ANY ($1::oid[]) AND (c.relkind = 'p' OR c.relkind = 'r' AND c.relispartition AND NOT EXISTS (
      SELECT FROM pg_catalog.pg_publication p
        LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid ` + schemas + `
       WHERE p.pubname = ANY ($2::name[]) AND (p.puballtables OR r.oid IS NOT NULL` + inSchema + `)))
-), part AS (
-  SELECT r.oid AS root, r.relkind, l.* FROM root r
-    JOIN link l ON CASE r.relkind WHEN 'p' THEN l.parent ELSE l.oid END = r.oid
+), above AS (
+  SELECT r.oid AS root, r.relkind, l.* FROM root r, ` + linkOf("r.oid") + ` WHERE r.relkind <> 'p'
    UNION ALL
-  SELECT p.root, p.relkind, l.* FROM part p
-    JOIN link l ON CASE p.relkind WHEN 'p' THEN l.parent = p.oid ELSE l.oid = p.parent END
+  SELECT a.root, a.relkind, l.* FROM above a, ` + linkOf("a.parent") + `
+), part AS (
+  SELECT * FROM above
+   UNION ALL
+  SELECT r.oid, r.relkind, l.* FROM root r, LATERAL ` + PartitionTreeSQL("r.oid") + ` t, ` + linkOf("t.relid") + `
+   WHERE r.relkind = 'p' AND t.relid <> r.oid
 ), listed AS (
   SELECT p.root, json_agg(json_build_object('oid', p.oid::int8, 'parent', p.parent::int8,
            'name', n.nspname || '.' || c.relname,
@@ -175,7 +180,7 @@ func ReadPartBounds(ctx context.Context, conn *pgx.Conn, parts []uint32) (map[ui
 		return out, nil
 	}
 	err := inspect(ctx, conn, func(tx pgx.Tx) error {
-		rows := catalogsql.Query(ctx, tx, `
+		rows := postgres.Query(ctx, tx.Conn(), `
 SELECT oid, coalesce(pg_catalog.pg_relation_size(oid) > 0, false)
             OR pg_catalog.current_setting('server_version_num')::int < 150000
                AND (relfilenode NOT IN (0, oid) OR pg_catalog.pg_stat_get_tuples_inserted(oid) > 0),
@@ -261,7 +266,7 @@ SELECT c.xmin, c.relfrozenxid, c.reltuples,
 
 // Existing returns the set of those tables that still exist.
 func Existing(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]bool, error) {
-	rows := catalogsql.Query(ctx, conn, `SELECT oid, true FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[])`, oids)
+	rows := postgres.Query(ctx, conn, `SELECT oid, true FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[])`, oids)
 	exists, err := collectMap[uint32, bool](rows)
 	if err != nil {
 		return nil, fmt.Errorf("check that tables exist: %w", err)
@@ -273,7 +278,7 @@ func Existing(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]bo
 func Removals(
 	ctx context.Context, conn *pgx.Conn, publications []string, oid uint32,
 ) (deletes, truncates bool, err error) {
-	err = conn.QueryRow(ctx, `
+	err = postgres.QueryRow(ctx, conn, `
 SELECT coalesce(bool_or(p.pubdelete), false), coalesce(bool_or(p.pubtruncate), false)
   FROM pg_catalog.pg_publication p, LATERAL `+publishedSQL(ServerMajor(conn.PgConn()))+` t
  WHERE p.pubname = ANY ($1::name[]) AND t.relid = $2`, publications, oid).Scan(&deletes, &truncates)
@@ -312,7 +317,7 @@ SELECT coalesce(array_agg(DISTINCT a.attname::text ORDER BY a.attname::text), '{
 
 // Named returns the OIDs of the existing tables and partitions with these schema.table names.
 func Named(ctx context.Context, conn *pgx.Conn, names []string) (map[string]uint32, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 SELECT n.nspname || '.' || c.relname, c.oid
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.relkind IN ('r', 'p') AND n.nspname || '.' || c.relname = ANY ($1::text[])`, names)

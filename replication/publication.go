@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 const (
@@ -196,11 +197,16 @@ func narrowedSQL(major int) (filter, columns string) {
 // publicationSQL uses to_jsonb for pubgencols, which PostgreSQL 18 added.
 func publicationSQL(major int) string {
 	filter, columns := narrowedSQL(major)
+	schemas := "NULL::text[]"
+	if major >= 15 {
+		schemas = `ARRAY(SELECT n.nspname::text FROM pg_catalog.pg_publication_namespace pn
+               JOIN pg_catalog.pg_namespace n ON n.oid = pn.pnnspid WHERE pn.pnpubid = p.oid ORDER BY n.nspname)`
+	}
 	return `
 SELECT p.oid, p.pubname::text, pg_catalog.pg_get_userbyid(p.pubowner)::text,
        pg_catalog.pg_has_role(p.pubowner, 'USAGE'),
        p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate, p.pubviaroot, p.puballtables,
-       coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false),
+       coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false), ` + schemas + `,
        coalesce((SELECT json_agg(json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname,
                    'filter', ` + filter + `, 'columns', ` + columns + `) ORDER BY n.nspname, c.relname)
           FROM pg_catalog.pg_publication_rel pr
@@ -214,7 +220,7 @@ SELECT p.oid, p.pubname::text, pg_catalog.pg_get_userbyid(p.pubowner)::text,
 // PublicationExists reports whether a publication exists. Unlike ReadPublication, it does not read its tables.
 func PublicationExists(ctx context.Context, conn *pgx.Conn, name string) (found bool, err error) {
 	const query = `SELECT EXISTS (SELECT FROM pg_catalog.pg_publication WHERE pubname = $1)`
-	if err := conn.QueryRow(ctx, query, name).Scan(&found); err != nil {
+	if err := postgres.QueryRow(ctx, conn, query, name).Scan(&found); err != nil {
 		return false, fmt.Errorf("read publication %s: %w", name, err)
 	}
 	return found, nil
@@ -222,22 +228,14 @@ func PublicationExists(ctx context.Context, conn *pgx.Conn, name string) (found 
 
 // ReadPublication reads a publication; found is false if there is none.
 func ReadPublication(ctx context.Context, conn *pgx.Conn, name string) (p Publication, found bool, err error) {
-	major := ServerMajor(conn.PgConn())
-	err = conn.QueryRow(ctx, publicationSQL(major), name).Scan(&p.OID, &p.Name, &p.Owner, &p.Owned,
-		&p.Insert, &p.Update, &p.Delete, &p.Truncate, &p.ViaRoot, &p.AllTables, &p.GeneratedStored, &p.Tables)
+	err = postgres.QueryRow(ctx, conn, publicationSQL(ServerMajor(conn.PgConn())), name).Scan(
+		&p.OID, &p.Name, &p.Owner, &p.Owned, &p.Insert, &p.Update, &p.Delete, &p.Truncate, &p.ViaRoot, &p.AllTables,
+		&p.GeneratedStored, &p.Schemas, &p.Tables)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return Publication{}, false, nil
 	}
 	if err != nil {
 		return Publication{}, false, fmt.Errorf("read publication %s: %w", name, err)
-	}
-	if major >= 15 {
-		err = conn.QueryRow(ctx, `SELECT coalesce(array_agg(n.nspname::text ORDER BY n.nspname), '{}')
-  FROM pg_catalog.pg_publication_namespace pn JOIN pg_catalog.pg_namespace n ON n.oid = pn.pnnspid
- WHERE pn.pnpubid = $1`, p.OID).Scan(&p.Schemas)
-		if err != nil {
-			return Publication{}, false, fmt.Errorf("read publication %s: %w", name, err)
-		}
 	}
 	return p, true, nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // canHandOver reports whether the login can give its publications to a group.
@@ -41,10 +42,10 @@ func HandOver(
 	if !role.canHandOver() {
 		return nil, nil
 	}
-	rows, _ := conn.Query(ctx, `
+	rows := postgres.Query(ctx, conn, `
 SELECT pubname::text, oid, xmin::text::oid FROM pg_catalog.pg_publication
  WHERE pubname = ANY ($1) AND pg_catalog.pg_get_userbyid(pubowner) = $2 AND $2 = current_user
-   AND NOT pg_catalog.pg_is_in_recovery() ORDER BY 1`, publications, role.Name) // ForEachRow returns the error
+   AND NOT pg_catalog.pg_is_in_recovery() ORDER BY 1`, publications, role.Name)
 	var entries []checkpoint.Entry
 	for _, m := range members {
 		if m.Left == nil { // a table that returns is repaired anyway

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Order is the creation order of a publication and a slot. Decoding looks a publication up in the catalog as of
@@ -103,7 +104,7 @@ func ProvablyOlder(ctx context.Context, conn *pgx.Conn, publication, slot string
 	var older bool
 	// age() is largest for the frozen xid 2. A negative age means more than two billion transactions ago, because
 	// no xid is in the future.
-	err := conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, conn, `
 SELECT pg_catalog.age(p.xmin) > pg_catalog.age(s.catalog_xmin) OR pg_catalog.age(p.xmin) < 0
   FROM pg_catalog.pg_publication p, pg_catalog.pg_replication_slots s
  WHERE p.pubname = $1 AND s.slot_name = $2 AND s.catalog_xmin IS NOT NULL`, publication, slot).Scan(&older)

@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Changes describes what Sync did, for the log and for the snapshots that follow.
@@ -87,16 +88,19 @@ func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_
 		{name: plan.Publication, want: plan.All, generated: generated},
 		{name: plan.InsertPublication, want: plan.Insert, generated: generated, insertOnly: true},
 	}
-	for i := range targets {
-		t := &targets[i]
-		if t.have, t.exists, err = ReadPublication(ctx, conn, t.name); err != nil {
-			return nil, err
-		}
-		if err := t.compareFilters(ctx, conn, plan.Rows); err != nil {
-			return nil, err
+	read := func(t *target) func() error {
+		return func() (err error) {
+			if t.have, t.exists, err = ReadPublication(ctx, conn, t.name); err != nil {
+				return err
+			}
+			return t.compareFilters(ctx, conn, plan.Rows)
 		}
 	}
-	claims, err := ReadClaims(ctx, conn, plan.Owner)
+	var claims Claims
+	err = postgres.Together(ctx, conn, read(&targets[0]), read(&targets[1]), func() (err error) {
+		claims, err = ReadClaims(ctx, conn, plan.Owner)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

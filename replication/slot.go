@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Plugin is the output plugin that the slot must have.
@@ -79,7 +80,7 @@ type slotRow struct {
 func ReadSlot(ctx context.Context, conn *pgx.Conn, name string) (s Slot, found bool, err error) {
 	var row string
 	var near checkpoint.XID
-	err = queryPrepared(ctx, conn, `SELECT to_jsonb(s)::text, pg_snapshot_xmax(pg_current_snapshot())::text
+	err = postgres.QueryRow(ctx, conn, `SELECT to_jsonb(s)::text, pg_snapshot_xmax(pg_current_snapshot())::text
   FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $1`, name).Scan(&row, scanXID(&near))
 	if errors.Is(err, pgx.ErrNoRows) {
 		return Slot{}, false, nil

@@ -478,7 +478,8 @@ func appendStatus(dst []byte, confirmed, flush checkpoint.LSN, now time.Time, re
 // closed. A stream that was never started is just closed.
 func (s *Stream) Close(ctx context.Context) error {
 	if s.wire == nil {
-		return s.conn.Close(ctx)
+		releaseWalsender(s)
+		return nil
 	}
 	deadline, ok := ctx.Deadline()
 	if !ok {

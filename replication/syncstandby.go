@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // Commits is what one query shows about the commits that may wait for a synchronous standby.
@@ -20,7 +21,7 @@ type Commits struct {
 // ReadCommits needs no rights, and consumes no xid.
 func ReadCommits(ctx context.Context, conn *pgx.Conn) (c Commits, err error) {
 	var next nextXID
-	err = queryPrepared(ctx, conn, `SELECT `+nextXIDSQL+`, pg_catalog.pg_current_snapshot()::text,
+	err = postgres.QueryRow(ctx, conn, `SELECT `+nextXIDSQL+`, pg_catalog.pg_current_snapshot()::text,
        CASE WHEN pg_catalog.pg_is_in_recovery() THEN ''
             ELSE pg_catalog.current_setting('synchronous_standby_names') END`).
 		Scan(&next.age, scanXID(&next.near), &c.Snapshot, &c.Standbys)

@@ -26,9 +26,7 @@ SELECT CASE WHEN pg_catalog.pg_visible_in_snapshot($2::text::xid8, s) THEN false
                        AND bool_or(relation = $1 AND mode = 'AccessExclusiveLock')) END,
        pg_catalog.pg_snapshot_xmin(s)::text::int8
   FROM pg_catalog.pg_current_snapshot() s`
-	if err = postgres.Prepare(ctx, conn, query); err == nil { // it may run for each RELATION message
-		err = conn.QueryRow(ctx, query, table, strconv.FormatUint(uint64(xid), 10)).Scan(&pending, &horizon)
-	}
+	err = postgres.QueryRow(ctx, conn, query, table, strconv.FormatUint(uint64(xid), 10)).Scan(&pending, &horizon)
 	if err != nil {
 		return false, 0, fmt.Errorf("check whether transaction %d is visible: %w", xid, err)
 	}

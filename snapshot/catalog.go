@@ -172,7 +172,7 @@ func listPublished(
 	ctx context.Context, conn *pgx.Conn, publications []string, query string, decode pgx.RowToFunc[Published],
 ) ([]Published, error) {
 	query = publishedSQL(replication.ServerMajor(conn.PgConn()), publications, allTables) + query
-	tables, err := postgres.Relist(ctx, conn, decode, query, pgx.QueryExecModeExec) // one round trip
+	tables, err := postgres.Relist(ctx, conn, decode, query)
 	if err != nil {
 		return nil, fmt.Errorf("list published tables: %w", err)
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // keyColumn holds what a query needs to compare a column exactly as its index does, regardless of search_path. For
@@ -73,12 +75,8 @@ func KeyCondition(ctx context.Context, conn *pgx.Conn, oid uint32, names []strin
 	return func(key []string) string { return oneOf(columns, [][]string{key}) }, nil
 }
 
-// KeyParameters is KeyCondition for a prepared statement, whose first parameters are the values of the key. It leaves
-// its own query prepared on conn, because planning that takes longer than running it.
+// KeyParameters is KeyCondition for a prepared statement, whose first parameters are the values of the key.
 func KeyParameters(ctx context.Context, conn *pgx.Conn, oid uint32, names []string) (string, error) {
-	if _, err := conn.Prepare(ctx, keyColumnsQuery, keyColumnsQuery); err != nil {
-		return "", fmt.Errorf("prepare the query for unique indexes: %w", err)
-	}
 	columns, err := readKeyColumns(ctx, conn, oid, names)
 	parts := make([]string, len(columns))
 	for i, c := range columns {
@@ -94,7 +92,7 @@ const keyColumnsQuery = "SELECT " + keyColumnsSQL + "::json"
 
 func readKeyColumns(ctx context.Context, conn *pgx.Conn, oid uint32, names []string) ([]keyColumn, error) {
 	var all []keyColumn
-	if err := conn.QueryRow(ctx, keyColumnsQuery, oid).Scan(&all); err != nil {
+	if err := postgres.QueryRow(ctx, conn, keyColumnsQuery, oid).Scan(&all); err != nil {
 		return nil, fmt.Errorf("read the unique indexes of table %d: %w", oid, err)
 	}
 	indexed := map[uint32][]string{}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // MVCC is an MVCC snapshot as returned by pg_current_snapshot(). It defines which transactions a query sees
@@ -95,7 +96,7 @@ func (m MVCC) String() string {
 func Current(ctx context.Context, conn *pgx.Conn) (MVCC, error) {
 	var text string
 	const sql = "SELECT pg_catalog.pg_current_snapshot()::text"
-	if err := conn.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&text); err != nil { // one round trip
+	if err := postgres.QueryRow(ctx, conn, sql).Scan(&text); err != nil {
 		return MVCC{}, fmt.Errorf("read MVCC snapshot: %w", err)
 	}
 	return ParseMVCC(text)

@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -56,36 +57,40 @@ func isRowSecurity(err *pgconn.PgError) bool {
 
 // Access returns a refusal for each table that the role cannot read completely.
 func Access(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]error, error) {
-	rows, err := conn.Query(ctx, `
-SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', current_user::text,
-       `+catalogsql.Grantee("current_user")+`::text,
-       `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
-  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
- WHERE c.oid = ANY($1)`, oids)
-	if err != nil {
-		return nil, fmt.Errorf("read privileges on tables: %w", err)
+	refused, denied := map[uint32]error{}, map[uint32]tableRef{}
+	if len(oids) == 0 {
+		return refused, nil
 	}
-	refused := map[uint32]error{}
 	var (
 		oid               uint32
 		at                tableRef
-		role, grantee     string
+		role              string
 		readable, secured bool
 	)
-	into := []any{&oid, &at.schema, &at.name, &at.partitioned, &role, &grantee, &readable, &secured}
-	_, err = pgx.ForEachRow(rows, into, func() error {
-		switch {
-		case !readable:
-			refused[oid] = refuseSelect(at, role, grantee, nil)
-		case secured:
-			refused[oid] = refuseRowSecurity(at, role, nil)
-		}
-		return nil
-	})
+	err := postgres.QueryRow(ctx, conn, `
+SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', current_user::text,
+       `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+ WHERE c.oid = ANY($1)`, oids).ForEach([]any{&oid, &at.schema, &at.name, &at.partitioned, &role, &readable, &secured},
+		func() {
+			switch {
+			case !readable:
+				denied[oid] = at
+			case secured:
+				refused[oid] = refuseRowSecurity(at, role, nil)
+			}
+		})
 	if err != nil {
 		return nil, fmt.Errorf("read privileges on tables: %w", err)
 	}
-	return refused, nil
+	if len(denied) == 0 {
+		return refused, nil
+	}
+	grantee, err := replication.ReadGrantee(ctx, conn)
+	for oid, at := range denied {
+		refused[oid] = refuseSelect(at, role, grantee, nil)
+	}
+	return refused, err
 }
 
 func refuseRowSecurity(table tableRef, role string, err error) error {

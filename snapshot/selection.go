@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -97,31 +98,32 @@ func (s *Selection) Selects(oid uint32, schema, table string) bool {
 func (s *Selection) Published(
 	ctx context.Context, conn *replication.Conn, publications []string,
 ) ([]Table, error) {
-	list, err := Tables(ctx, conn, publications)
-	if err != nil {
-		return nil, err
-	}
-	return s.captured(ctx, conn, list)
+	return s.captured(ctx, conn, publications, Tables)
 }
 
 // Names is like Published, but faster. The tables lack their keys and sizes, so they cannot be read.
 func (s *Selection) Names(
 	ctx context.Context, conn *replication.Conn, publications []string,
 ) ([]Table, error) {
-	list, err := Names(ctx, conn, publications)
-	if err != nil {
-		return nil, err
-	}
-	return s.captured(ctx, conn, list)
+	return s.captured(ctx, conn, publications, Names)
 }
 
 func (s *Selection) captured(
-	ctx context.Context, conn *replication.Conn, list []Published,
+	ctx context.Context, conn *replication.Conn, publications []string,
+	read func(context.Context, *replication.Conn, []string) ([]Published, error),
 ) (tables []Table, err error) {
-	if s.Lineage != nil { // after the list was read, so that it knows all of these tables
-		if err := s.Lineage.Refresh(ctx, conn); err != nil {
-			return nil, err
+	var list []Published
+	err = postgres.Together(ctx, conn, func() (err error) {
+		list, err = read(ctx, conn, publications)
+		return err
+	}, func() error {
+		if s.Lineage == nil {
+			return nil
 		}
+		return s.Lineage.Refresh(ctx, conn) // second, so that it knows all tables of the list
+	})
+	if err != nil {
+		return nil, err
 	}
 	aside := s.SetAside()
 	for _, p := range list {

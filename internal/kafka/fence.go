@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
@@ -31,6 +33,21 @@ type FenceOptions struct {
 
 // ConfirmLoss asks the user before the evidence of a loss is erased. An error cancels that.
 type ConfirmLoss func(consequences string) error
+
+// Connect opens the connections that Fence needs, and looks up the checkpoint topic. It fences nobody, and only saves
+// time: Fence repeats what has failed here. No other method may run meanwhile.
+func (p *Producer) Connect(ctx context.Context) {
+	var steps errgroup.Group
+	steps.Go(func() error { return p.leftovers.coordinator.find(ctx) })
+	steps.Go(func() error { return p.catalog.Ensure(ctx, []string{p.o.CheckpointTopic}, TopicSpec{exists: true}) })
+	steps.Go(func() error { // the producing client remembers the coordinator
+		_, err := kadm.NewClient(p.client).DescribeTransactions(ctx, p.o.TransactionalID)
+		return err
+	})
+	if err := steps.Wait(); err != nil {
+		p.o.Logger.Debug().Err(err).Msg("the producer has not connected in advance")
+	}
+}
 
 // Fence is FenceWith without options.
 func (p *Producer) Fence(ctx context.Context) error { return p.FenceWith(ctx, FenceOptions{}) }

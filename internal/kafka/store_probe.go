@@ -38,7 +38,7 @@ func (s *Store) Probe(ctx context.Context, transactionalID string, within time.D
 			return true, nil
 		}
 		before = now
-		end, err := s.offset(ctx, latest, readCommitted)
+		end, err := s.offset(ctx, stableEnd)
 		if err != nil {
 			return false, err
 		}

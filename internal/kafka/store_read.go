@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 )
@@ -29,6 +30,15 @@ const (
 	earliest int64 = -2
 )
 
+// bound is an offset that ListOffsets reports.
+type bound int
+
+const (
+	logStart  bound = iota
+	logEnd          // the high watermark
+	stableEnd       // the last stable offset
+)
+
 // span is the offset range of the log at one point in time.
 type span struct {
 	start int64 // log start offset
@@ -36,11 +46,9 @@ type span struct {
 }
 
 // committedSpan returns the log's offset range up to its first open transaction.
-func (s *Store) committedSpan(ctx context.Context) (sp span, err error) {
-	if sp.start, err = s.offset(ctx, earliest, readUncommitted); err == nil {
-		sp.end, err = s.offset(ctx, latest, readCommitted)
-	}
-	return sp, err
+func (s *Store) committedSpan(ctx context.Context) (span, error) {
+	at, err := s.offsets(ctx, logStart, stableEnd)
+	return span{start: at[logStart], end: at[stableEnd]}, err
 }
 
 // stableSpan returns the log's offset range once no transaction is open within it.
@@ -49,66 +57,72 @@ func (s *Store) committedSpan(ctx context.Context) (sp span, err error) {
 // ListOffsets, not the watermark of a fetch. A new leader answers ListOffsets only once it knows the committed end
 // (KIP-207), so no committed record is missed.
 func (s *Store) stableSpan(ctx context.Context) (span, error) {
-	var sp span
-	var err error
-	if sp.start, err = s.offset(ctx, earliest, readUncommitted); err != nil {
-		return sp, err
-	}
-	if sp.end, err = s.offset(ctx, latest, readUncommitted); err != nil {
-		return sp, err
-	}
-	deadline := time.Now().Add(s.o.StableTimeout)
-	for {
-		stable, err := s.offset(ctx, latest, readCommitted)
-		if err != nil {
-			return sp, err
-		}
-		if stable >= sp.end {
-			return sp, nil
-		}
+	at, err := s.offsets(ctx, logStart, logEnd, stableEnd)
+	sp := span{start: at[logStart], end: at[logEnd]}
+	for deadline := time.Now().Add(s.o.StableTimeout); err == nil && at[stableEnd] < sp.end; {
 		if time.Now().After(deadline) {
 			return sp, fmt.Errorf("%w: %s is stable up to offset %d and ends at %d after %s (find it with "+
 				"kafka-transactions.sh find-hanging, and stop the other producer)",
-				ErrOpenTransaction, s.o.Topic, stable, sp.end, s.o.StableTimeout)
+				ErrOpenTransaction, s.o.Topic, at[stableEnd], sp.end, s.o.StableTimeout)
 		}
-		if err := connect.Sleep(ctx, pollInterval); err != nil {
-			return sp, err
+		if err = connect.Sleep(ctx, pollInterval); err == nil {
+			at[stableEnd], err = s.offset(ctx, stableEnd)
 		}
 	}
+	return sp, err
 }
 
-// offset returns the start or end offset of partition 0.
-func (s *Store) offset(ctx context.Context, timestamp int64, isolation int8) (offset int64, err error) {
-	request := func() kmsg.Request {
-		rp := kmsg.NewListOffsetsRequestTopicPartition()
-		rp.Timestamp, rp.CurrentLeaderEpoch = timestamp, s.epoch
-		rt := kmsg.ListOffsetsRequestTopic{Topic: s.o.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{rp}}
-		req := kmsg.NewPtrListOffsetsRequest()
-		req.IsolationLevel = isolation
-		req.Topics = append(req.Topics, rt)
-		return req
-	}
-	err = s.requestLeader(ctx, request, func(kresp kmsg.Response) error {
-		resp := kresp.(*kmsg.ListOffsetsResponse)
-		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return fmt.Errorf("expected one topic with one partition in the response, got %d topics", len(resp.Topics))
+func (s *Store) offset(ctx context.Context, b bound) (int64, error) {
+	at, err := s.offsets(ctx, b)
+	return at[b], err
+}
+
+// offsets returns bounds of partition 0. Their requests share one round trip, in any order.
+func (s *Store) offsets(ctx context.Context, bounds ...bound) (at [stableEnd + 1]int64, err error) {
+	err = s.withLeader(ctx, func(ctx context.Context) error {
+		var requests errgroup.Group
+		for _, b := range bounds {
+			requests.Go(func() (err error) {
+				at[b], err = s.listOffset(ctx, b)
+				return err
+			})
 		}
-		p := &resp.Topics[0].Partitions[0]
-		offset = p.Offset
-		return kerr.ErrorForCode(p.ErrorCode)
+		return requests.Wait()
 	})
 	if err != nil {
-		return 0, fmt.Errorf("list offsets of checkpoint topic %s: %w", s.o.Topic, err)
+		return at, fmt.Errorf("list offsets of checkpoint topic %s: %w", s.o.Topic, err)
 	}
-	return offset, nil
+	return at, nil
 }
 
-// requestLeader sends a request to the partition leader and passes the response to read. After a retriable error
-// from either, it looks up the leader again and retries.
-func (s *Store) requestLeader(ctx context.Context, request func() kmsg.Request, read func(kmsg.Response) error) error {
+func (s *Store) listOffset(ctx context.Context, b bound) (int64, error) {
+	rp, req := kmsg.NewListOffsetsRequestTopicPartition(), kmsg.NewPtrListOffsetsRequest()
+	rp.Timestamp, rp.CurrentLeaderEpoch = latest, s.epoch
+	switch b {
+	case logStart:
+		rp.Timestamp = earliest
+	case stableEnd:
+		req.IsolationLevel = readCommitted
+	}
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: s.o.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{rp}}}
+	answer, err := requestAtLeader(ctx, s.cl, s.leader, req)
+	if err != nil {
+		return 0, err
+	}
+	resp := answer.(*kmsg.ListOffsetsResponse)
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return 0, fmt.Errorf("expected one topic with one partition in the response, got %d topics", len(resp.Topics))
+	}
+	p := &resp.Topics[0].Partitions[0]
+	return p.Offset, kerr.ErrorForCode(p.ErrorCode)
+}
+
+// withLeader calls request once the partition's leader is known. After a retriable error, it looks up the leader again
+// and retries.
+func (s *Store) withLeader(ctx context.Context, request func(context.Context) error) error {
 	deadline := time.Now().Add(leaderTimeout)
 	for {
-		err := s.requestLeaderOnce(ctx, request, read)
+		err := s.withLeaderOnce(ctx, request)
 		if err == nil {
 			return nil
 		}
@@ -129,9 +143,7 @@ func (s *Store) requestLeader(ctx context.Context, request func() kmsg.Request, 
 	}
 }
 
-func (s *Store) requestLeaderOnce(
-	ctx context.Context, request func() kmsg.Request, read func(kmsg.Response) error,
-) error {
+func (s *Store) withLeaderOnce(ctx context.Context, request func(context.Context) error) error {
 	if s.leader < 0 {
 		if _, err := s.awaitLeader(ctx); err != nil {
 			return err
@@ -139,11 +151,7 @@ func (s *Store) requestLeaderOnce(
 	}
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	resp, err := requestAtLeader(ctx, s.cl, s.leader, request())
-	if err != nil {
-		return err
-	}
-	return read(resp)
+	return request(ctx)
 }
 
 // scan calls fn for each record in [from, to), in order, until fn returns false or an error. readCommitted skips
@@ -190,7 +198,11 @@ func (s *Store) fetch(
 	f := partitionFetch{
 		topic: s.o.Topic, offset: offset, bytes: fetchBytes, wait: pollInterval, isolation: isolation, control: control,
 	}
-	err = s.requestLeader(ctx, func() kmsg.Request { return f.request(s.id, s.epoch) }, func(resp kmsg.Response) error {
+	err = s.withLeader(ctx, func(ctx context.Context) error {
+		resp, err := requestAtLeader(ctx, s.cl, s.leader, f.request(s.id, s.epoch))
+		if err != nil {
+			return err
+		}
 		var size int
 		fp, next, size = f.parse(resp, s.decompressor)
 		s.stats.fetches++

@@ -57,14 +57,14 @@ func (s *Store) Requests(ctx context.Context, from int64) (list []checkpoint.Req
 }
 
 func (s *Store) requests(ctx context.Context, from int64) (list []checkpoint.Request, next int64, err error) {
-	end, err := s.offset(ctx, latest, readCommitted)
+	end, err := s.offset(ctx, stableEnd)
 	if err != nil {
 		return nil, from, err
 	}
 	if end <= from {
 		return nil, from, nil
 	}
-	start, err := s.offset(ctx, earliest, readUncommitted)
+	start, err := s.offset(ctx, logStart)
 	if err != nil {
 		return nil, from, err
 	}

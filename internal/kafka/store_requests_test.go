@@ -173,8 +173,8 @@ func TestRequestsReadLittleOfALongLog(t *testing.T) {
 		s.mustRequest(t, "late")
 		positions(lookBackStep + 1)
 		waitFor(t, "the commit", func() bool {
-			end, err := s.offset(t.Context(), latest, readUncommitted)
-			stable, serr := s.offset(t.Context(), latest, readCommitted)
+			end, err := s.offset(t.Context(), logEnd)
+			stable, serr := s.offset(t.Context(), stableEnd)
 			return err == nil && serr == nil && end == stable
 		})
 		s.stats = stats{}

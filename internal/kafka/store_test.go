@@ -348,7 +348,7 @@ func TestLoadAfterCompaction(t *testing.T) {
 			t.Fatal(err)
 		}
 		count := func() (n int) {
-			start, err := s.offset(t.Context(), earliest, readUncommitted) // kfake moves it
+			start, err := s.offset(t.Context(), logStart) // kfake moves it
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -18,7 +18,7 @@ const writersPoll = 50 * time.Millisecond
 func AwaitWriters(ctx context.Context, conn *replication.Conn, tables []uint32, deadline time.Time) (bool, error) {
 	var writers []string // nil: any
 	for {
-		err := conn.QueryRow(ctx, `
+		err := postgres.QueryRow(ctx, conn, `
 SELECT pg_catalog.array_agg(DISTINCT virtualtransaction) FROM pg_catalog.pg_locks
  WHERE locktype = 'relation' AND granted AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
    AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())

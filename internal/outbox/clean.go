@@ -14,7 +14,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/checkpoint/advise"
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
@@ -253,10 +252,7 @@ SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), false,
 
 // leaves is not read together with other tables. Rows are deleted by these names, so they must be current.
 func (t *Table) leaves(ctx context.Context, conn *pgx.Conn) ([]leaf, error) {
-	if err := postgres.Prepare(ctx, conn, leavesSQL); err != nil {
-		return nil, fmt.Errorf("prepare to list the partitions of %s: %w", t.String(), err)
-	}
-	rows := catalogsql.Query(ctx, conn, leavesSQL, t.OID, t.PrintableSQL())
+	rows := postgres.Query(ctx, conn, leavesSQL, t.OID, t.PrintableSQL())
 	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (l leaf, err error) {
 		l.role = conn.Config().User
 		err = row.Scan(&l.oid, &l.name, &l.partition, &l.pages, &l.upper, &l.columnType, &l.root, &l.bounds)

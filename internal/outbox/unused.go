@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -19,7 +19,7 @@ type Unused struct {
 // FindUnused returns those of some tables that show no sign of an insert. It needs no rights on them, and does not wait
 // for a migration that has locked one.
 func FindUnused(ctx context.Context, conn *replication.Conn, oids []uint32) ([]Unused, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 WITH locked AS MATERIALIZED (
   SELECT relation FROM pg_catalog.pg_locks WHERE locktype = 'relation' AND mode = 'AccessExclusiveLock')
 SELECT root, bool_or(relid IN (TABLE locked))

@@ -16,7 +16,7 @@ import (
 // Optional runs a query of at most one row, whose functions a hosted service may refuse. It reports whether dest holds
 // that row. A refusal is no error, and does not abort the transaction of conn.
 func Optional(ctx context.Context, conn *pgx.Conn, sql string, args []any, dest ...any) (bool, error) {
-	query := func() error { return conn.QueryRow(ctx, sql, args...).Scan(dest...) }
+	query := func() error { return QueryRow(ctx, conn, sql, args...).Scan(dest...) }
 	var err error
 	if conn.PgConn().TxStatus() == 'I' {
 		err = query()

@@ -1,17 +1,15 @@
 package postgres
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgtype"
 )
 
 // This file runs a catalog query about one table for many tables at once.
@@ -32,8 +30,9 @@ OFFSET 0) q`
 
 // manySQL precedes a statement for several tables. A scan of a whole catalog may be the best plan for one table, but
 // would be repeated for each. A table that is locked must not delay the others.
-const manySQL = `; SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off;
-SET LOCAL jit = off; SET LOCAL lock_timeout = '200ms'`
+const manySQL = `SELECT pg_catalog.set_config('enable_seqscan', 'off', true),
+  pg_catalog.set_config('enable_hashjoin', 'off', true), pg_catalog.set_config('enable_mergejoin', 'off', true),
+  pg_catalog.set_config('jit', 'off', true), pg_catalog.set_config('lock_timeout', '200ms', true)`
 
 var firstParameter = regexp.MustCompile(`\$1\b`)
 
@@ -101,7 +100,7 @@ type question struct{ sql, args string }
 
 // answers holds the rows of one question.
 type answers struct {
-	byTable map[uint32]TableRows
+	byTable map[uint32]Result
 	failed  bool // a statement for several tables has failed
 }
 
@@ -109,7 +108,7 @@ type answers struct {
 // with OFFSET, and should return no rows or NULL for a table that it does not fit.
 //
 // If the statement for several tables fails, each is read alone, so an error concerns only the table that causes it.
-func QueryTable(ctx context.Context, conn *pgx.Conn, sql string, table uint32, args ...any) TableRows {
+func QueryTable(ctx context.Context, conn *pgx.Conn, sql string, table uint32, args ...any) Result {
 	a := KeptTogether[answers](conn, question{sql, fmt.Sprintf("%#v", args)})
 	if rows, known := a.byTable[table]; known {
 		return rows
@@ -121,22 +120,22 @@ func QueryTable(ctx context.Context, conn *pgx.Conn, sql string, table uint32, a
 			return a.byTable[table]
 		}
 		if conn.IsClosed() {
-			return TableRows{err: err}
+			return Result{err: err}
 		}
 		a.failed = true
 	}
-	if err := a.read(ctx, conn, sql, []uint32{table}, args); err != nil {
-		return TableRows{err: err}
+	if err := a.read(ctx, conn, sql, table, args); err != nil {
+		return Result{err: err}
 	}
 	return a.byTable[table]
 }
 
 // QueryOnce is QueryTable for a query that is about no table, and has no parameters.
-func QueryOnce(ctx context.Context, conn *pgx.Conn, sql string) TableRows {
+func QueryOnce(ctx context.Context, conn *pgx.Conn, sql string) Result {
 	a := KeptTogether[answers](conn, question{sql: sql})
 	if _, known := a.byTable[0]; !known {
-		if err := a.read(ctx, conn, sql, []uint32{0}, nil); err != nil {
-			return TableRows{err: err}
+		if err := a.read(ctx, conn, sql, 0, nil); err != nil {
+			return Result{err: err}
 		}
 	}
 	return a.byTable[0]
@@ -144,76 +143,52 @@ func QueryOnce(ctx context.Context, conn *pgx.Conn, sql string) TableRows {
 
 // readMany is read in a transaction or savepoint of its own, so its settings and its failure end with it.
 func (a *answers) readMany(ctx context.Context, conn *pgx.Conn, sql string, tables []uint32, args []any) error {
-	begin, undo := "BEGIN", "ROLLBACK"
+	query := &statement{sql: forEachTable(sql), args: append([]any{tables}, args...)}
+	batch := []*statement{{sql: "BEGIN"}, {sql: manySQL}, query, {sql: "ROLLBACK"}}
 	switch conn.PgConn().TxStatus() {
 	case 'T':
-		begin, undo = "SAVEPOINT pertable", "ROLLBACK TO pertable; RELEASE pertable"
+		batch = []*statement{
+			{sql: "SAVEPOINT pertable"}, {sql: manySQL}, query, {sql: "ROLLBACK TO pertable"}, {sql: "RELEASE pertable"},
+		}
 	case 'E': // ROLLBACK would end the caller's failed transaction
 		return pgx.ErrTxCommitRollback
 	}
-	_, err := conn.Exec(ctx, begin+manySQL)
-	if err == nil {
-		err = a.read(ctx, conn, sql, tables, args)
+	send(ctx, conn, batch...)
+	if undoErr := batch[len(batch)-1].result.err; undoErr != nil {
+		return errors.Join(cmp.Or(query.result.err, undoErr), conn.Close(ctx)) // the transaction must not stay open
 	}
-	if _, undoErr := conn.Exec(ctx, undo); undoErr != nil {
-		return errors.Join(cmp.Or(err, undoErr), conn.Close(ctx)) // the transaction must not stay open
-	}
-	return err
+	return a.add(tables, query.result)
 }
 
-// read adds the rows of some tables. After an error it adds none.
-func (a *answers) read(ctx context.Context, conn *pgx.Conn, sql string, tables []uint32, args []any) error {
-	sql = fmt.Sprintf(eachSQL, firstParameter.ReplaceAllString(sql, "each_table"))
-	rows, err := conn.Query(ctx, sql, append([]any{tables}, args...)...)
-	if err != nil {
-		return err
+// read adds the rows of one table.
+func (a *answers) read(ctx context.Context, conn *pgx.Conn, sql string, table uint32, args []any) error {
+	tables := []uint32{table}
+	return a.add(tables, QueryRow(ctx, conn, forEachTable(sql), append([]any{tables}, args...)...))
+}
+
+func forEachTable(sql string) string {
+	return fmt.Sprintf(eachSQL, firstParameter.ReplaceAllString(sql, "each_table"))
+}
+
+// add stores each table's share of a result of eachSQL. After an error it stores nothing.
+func (a *answers) add(tables []uint32, all Result) error {
+	if all.err != nil {
+		return all.err
 	}
-	var table uint32
-	fields, found := slices.Clone(rows.FieldDescriptions()), map[uint32][][][]byte{}
-	dest := append([]any{&table}, make([]any, max(len(fields)-1, 0))...) // nil skips a column
-	_, err = pgx.ForEachRow(rows, dest, func() error {
-		var values [][]byte
-		for _, value := range rows.RawValues()[1:] {
-			values = append(values, bytes.Clone(value))
-		}
-		found[table] = append(found[table], values)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if a.byTable == nil {
-		a.byTable = map[uint32]TableRows{}
-	}
+	found := make(map[uint32]Result, len(tables))
 	for _, table := range tables {
-		a.byTable[table] = TableRows{types: conn.TypeMap(), fields: fields[1:], values: found[table]}
+		found[table] = Result{types: all.types}
 	}
-	return nil
-}
-
-// TableRows is the result of QueryTable. It is decoded for each caller, so callers may modify what they get.
-type TableRows struct {
-	types  *pgtype.Map
-	fields []pgconn.FieldDescription
-	values [][][]byte
-	err    error
-}
-
-// Scan stores the first row in dest. It returns the query's error, or pgx.ErrNoRows if there is no row.
-func (r TableRows) Scan(dest ...any) error {
-	if len(r.values) == 0 {
-		return cmp.Or(r.err, pgx.ErrNoRows)
-	}
-	return pgx.ScanRow(r.types, r.fields, r.values[0], dest...)
-}
-
-// ForEach stores each row in dest, and calls f. It returns the query's error.
-func (r TableRows) ForEach(dest []any, f func()) error {
-	for _, values := range r.values {
-		if err := pgx.ScanRow(r.types, r.fields, values, dest...); err != nil {
+	for _, values := range all.values {
+		var table uint32
+		if err := pgx.ScanRow(all.types, all.fields[:1], values[:1], &table); err != nil {
 			return err
 		}
-		f()
+		found[table] = Result{types: all.types, fields: all.fields[1:], values: append(found[table].values, values[1:])}
 	}
-	return r.err
+	if a.byTable == nil {
+		a.byTable = map[uint32]Result{}
+	}
+	maps.Copy(a.byTable, found)
+	return nil
 }

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -20,7 +19,10 @@ import (
 const (
 	// buckets is a power of two. The digests take 3 kB, and a new table among 10,000 is fetched with 40 others.
 	buckets = 256
-	dataKey = "relist"
+	// fewRows are cheaper to fetch again than to compare with the digests.
+	fewRows = 50
+
+	enabledKey, listingsKey = "relist", "listings"
 )
 
 // changedSQL takes a query, the number of buckets, and the number of the parameter with the digests. Each bucket has
@@ -36,46 +38,32 @@ const changedSQL = `SELECT * FROM (
 // ownColumns precede the query's columns in changedSQL.
 const ownColumns = 3
 
-// result is the last result of one query.
-type result struct {
+// listing is the last result of one query.
+type listing struct {
 	digests [buckets]int64
 	rows    [buckets][][][]byte
 	fields  []pgconn.FieldDescription
 }
 
 // EnableRelist makes Relist keep its results for as long as conn lives.
-func EnableRelist(conn *pgx.Conn) { conn.PgConn().CustomData()[dataKey] = map[string]*result{} }
+func EnableRelist(conn *pgx.Conn) { conn.PgConn().CustomData()[enabledKey] = true }
 
-// Relist is pgx.CollectRows for a query whose rows may come in any order. One result is kept for each text of query.
-// Without EnableRelist, it runs the query as it is.
+// Relist is pgx.CollectRows for a catalog query whose rows may come in any order. With EnableRelist, one result is kept
+// for each text of query that has once had many rows. Any other query runs as it is.
 func Relist[T any](
 	ctx context.Context, conn *pgx.Conn, decode pgx.RowToFunc[T], query string, args ...any,
 ) ([]T, error) {
-	results, enabled := conn.PgConn().CustomData()[dataKey].(map[string]*result)
-	if !enabled {
-		rows, _ := conn.Query(ctx, query, args...) // CollectRows returns the error
-		return pgx.CollectRows(rows, decode)
+	listings := attached[map[string]*listing](conn, listingsKey)
+	if l := listings[query]; l != nil && conn.PgConn().CustomData()[enabledKey] == true {
+		delete(listings, query) // another step of Together must not use it meanwhile
+		defer func() { listings[query] = l }()
+		return pgx.CollectRows(l.update(ctx, conn, query, args).rows(), decode)
 	}
-	r := results[query]
-	if r == nil {
-		r = &result{}
+	all := QueryRow(ctx, conn, query, args...)
+	if len(all.values) > fewRows {
+		listings[query] = &listing{}
 	}
-	delete(results, query) // a failure may leave a bucket incomplete
-	if err := r.update(ctx, conn, query, args); err != nil {
-		return nil, err
-	}
-	results[query] = r
-	list := []T{}
-	for _, bucket := range r.rows {
-		for _, values := range bucket {
-			v, err := decode(row{conn.TypeMap(), r.fields, values})
-			if err != nil {
-				return nil, err
-			}
-			list = append(list, v)
-		}
-	}
-	return list, nil
+	return pgx.CollectRows(all.rows(), decode)
 }
 
 // RelistEach is like Relist for pgx.ForEachRow: it scans each row into dest, and calls f.
@@ -89,60 +77,27 @@ func RelistEach(ctx context.Context, conn *pgx.Conn, dest []any, f func(), query
 	return err
 }
 
-// update replaces the buckets that have changed.
-func (r *result) update(ctx context.Context, conn *pgx.Conn, query string, args []any) error {
-	args = append(slices.Clip(args), r.digests[:])
-	parameters := len(args)
-	if _, isOption := args[0].(pgx.QueryExecMode); isOption {
-		parameters--
+// update replaces the buckets that have changed, and returns the rows of all.
+func (l *listing) update(ctx context.Context, conn *pgx.Conn, query string, args []any) Result {
+	args = append(slices.Clip(args), l.digests[:])
+	changed := QueryRow(ctx, conn, fmt.Sprintf(changedSQL, query, buckets, len(args)), args...)
+	if changed.err != nil {
+		return changed
 	}
-	rows, err := conn.Query(ctx, fmt.Sprintf(changedSQL, query, buckets, parameters), args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	for _, values := range changed.values {
 		var digest, bucket int64
 		var hash pgtype.Int8 // null in a filler row
-		fields, raw := rows.FieldDescriptions(), rows.RawValues()
-		if err := pgx.ScanRow(conn.TypeMap(), fields[:ownColumns], raw[:ownColumns], &digest, &bucket, &hash); err != nil {
-			return err
+		err := pgx.ScanRow(changed.types, changed.fields[:ownColumns], values[:ownColumns], &digest, &bucket, &hash)
+		if err != nil {
+			*l = listing{} // a bucket may be incomplete
+			return Result{err: err}
 		}
-		if r.digests[bucket] != digest {
-			r.digests[bucket], r.rows[bucket], r.fields = digest, nil, slices.Clone(fields[ownColumns:])
+		if l.digests[bucket] != digest {
+			l.digests[bucket], l.rows[bucket], l.fields = digest, nil, changed.fields[ownColumns:]
 		}
 		if hash.Valid {
-			values := make([][]byte, len(r.fields))
-			for i := range values {
-				values[i] = bytes.Clone(raw[ownColumns+i])
-			}
-			r.rows[bucket] = append(r.rows[bucket], values)
+			l.rows[bucket] = append(l.rows[bucket], values[ownColumns:])
 		}
 	}
-	return rows.Err()
-}
-
-// row is a kept row. It is decoded for each caller, so callers may modify what they get.
-type row struct {
-	types  *pgtype.Map
-	fields []pgconn.FieldDescription
-	values [][]byte
-}
-
-// FieldDescriptions implements pgx.CollectableRow.
-func (r row) FieldDescriptions() []pgconn.FieldDescription { return r.fields }
-
-// RawValues implements pgx.CollectableRow.
-func (r row) RawValues() [][]byte { return r.values }
-
-// Scan implements pgx.CollectableRow.
-func (r row) Scan(dest ...any) error { return pgx.ScanRow(r.types, r.fields, r.values, dest...) }
-
-// Values implements pgx.CollectableRow.
-func (r row) Values() ([]any, error) {
-	values, dest := make([]any, len(r.values)), make([]any, len(r.values))
-	for i := range values {
-		dest[i] = &values[i]
-	}
-	return values, r.Scan(dest...)
+	return Result{types: changed.types, fields: l.fields, values: slices.Concat(l.rows[:]...)}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // A restored server gives out the OIDs of the lost history again. A new table with such an OID would be taken for the
@@ -64,7 +64,7 @@ func mayBeNewer(m checkpoint.Member, lsn checkpoint.LSN) bool {
 
 // forgetLostOIDs is for a move backwards, which is how a restore is accepted.
 func (s *session) forgetLostOIDs(ctx context.Context, cp *checkpoint.Checkpoint, after checkpoint.LSN) error {
-	rows := catalogsql.Query(ctx, s.Conn, `
+	rows := postgres.Query(ctx, s.Conn, `
 SELECT n.nspname || '.' || c.relname, c.oid
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.relkind IN ('r', 'p')`)

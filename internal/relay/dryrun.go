@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/bindings"
@@ -37,6 +39,8 @@ func (d *DryRun) Facts(ctx context.Context, conn *replication.Conn, store *kafka
 	s := d.session(ctx, conn)
 	s.store, d.store = store, store
 	f := &s.facts
+	noWalsender := s.openWalsender(ctx)
+	defer s.closeStream(ctx)
 	if err := s.readFacts(ctx); f.Database.Name == "" {
 		return *f, err
 	} else if err != nil || store == nil && (f.SlotFound || f.AnchorFound) {
@@ -49,33 +53,25 @@ func (d *DryRun) Facts(ctx context.Context, conn *replication.Conn, store *kafka
 		}
 		f.Create = replication.CreatePublicationSQL(tables, s.o.Publications)
 	}
-	if err := replication.VerifyStart(*f); err != nil {
+	if err := cmp.Or(replication.VerifyStart(*f), noWalsender); err != nil {
 		return *f, err
 	}
 	err := s.tryResume(ctx)
 	return *f, err
 }
 
-// tryResume opens a replication connection, and compares the checkpoint with the server.
+// tryResume compares the checkpoint with the server.
 func (s *session) tryResume(ctx context.Context) error {
-	stream, err := s.o.openStream(ctx)
-	if err != nil {
-		return err
-	}
-	defer stream.Abort()
-	s.stream = stream
 	f := &s.facts
 	// Positions are compared only at rest. A running connector moves them, and has passed these checks.
-	if s.system, err = stream.Identify(ctx); err != nil || f.Checkpoint.IsZero() || f.Slot.Active {
-		return err
+	if f.Checkpoint.IsZero() || f.Slot.Active {
+		return nil
 	}
 	if err := s.readDatabase(ctx); err != nil {
 		return err
 	}
-	if t := f.Database.Timeline; t > 1 && t != f.Checkpoint.Source.Timeline {
-		if f.History, err = stream.History(ctx, t); err != nil {
-			return err
-		}
+	if s.historyErr != nil && f.Database.Timeline != f.Checkpoint.Source.Timeline {
+		return s.historyErr
 	}
 	if err := s.verifyKafka(ctx); err != nil {
 		return err
@@ -152,7 +148,7 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 		return p, errors.Join(refused, err)
 	}
 	var role string // a migration may be tried as another role, whose view of the rows says nothing
-	unreadable := conn.QueryRow(ctx, "SELECT current_user::text").Scan(&role)
+	unreadable := postgres.QueryRow(ctx, conn, "SELECT current_user::text").Scan(&role)
 	if role == f.Database.Role.Name {
 		unreadable = s.planner().VerifyReadable(ctx, s.capturedPlan(), f.PublicationFound)
 	}

@@ -297,11 +297,12 @@ type monitorConns struct {
 
 func (c *monitorConns) toSource(ctx context.Context) (_ *replication.Conn, err error) {
 	if c.sourceConn == nil {
-		if c.sourceConn, err = c.open(ctx); err == nil {
-			postgres.EnableRelist(c.sourceConn)
+		if c.sourceConn, err = c.open(ctx); err != nil {
+			return nil, err
 		}
 	}
-	return c.sourceConn, err
+	postgres.EnableRelist(c.sourceConn)
+	return c.sourceConn, nil
 }
 
 // toPrimary returns a connection to the server that tables are read from. Call toSource first.

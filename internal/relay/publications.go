@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/capture"
 	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
@@ -78,10 +79,7 @@ func (s *session) publications() []checkpoint.Publication {
 func (s *session) choosePublications(ctx context.Context, waited bool) (err error) {
 	if waited {
 		s.created, s.creation = false, nil // another instance has used the slot since its creation
-		if err := s.readDatabase(ctx); err != nil {
-			return err
-		}
-		if err := s.readSlot(ctx); err != nil {
+		if err := s.readDatabaseAndSlot(ctx); err != nil {
 			return err
 		}
 		if s.facts.Checkpoint, _, err = s.store.Peek(ctx); err != nil {
@@ -165,7 +163,7 @@ func syncPublications(
 	ctx context.Context, conn *replication.Conn, p replication.Plan, tables *capture.State, log zerolog.Logger,
 ) (replication.Changes, error) {
 	var text string
-	if err := conn.QueryRow(ctx, `SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN '0/0'
+	if err := postgres.QueryRow(ctx, conn, `SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN '0/0'
  ELSE `+catalogsql.WALEnd+`::text END`).Scan(&text); err != nil {
 		return replication.Changes{}, fmt.Errorf("look up the end of the WAL: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -140,10 +141,7 @@ func digest(columns string) string {
 // readFingerprint also returns a horizon: all transactions below it have ended, and the fingerprint covers them.
 func readFingerprint(ctx context.Context, conn *replication.Conn) (f fingerprint, horizon checkpoint.XID, err error) {
 	sql := fingerprintSQL(replication.ServerMajor(conn.PgConn()))
-	if _, err = conn.Prepare(ctx, sql, sql); err == nil { // once per connection; planning takes longer than running
-		err = conn.QueryRow(ctx, sql).Scan(&horizon, &f.definitions, &f.estimates)
-	}
-	if err != nil {
+	if err := postgres.QueryRow(ctx, conn, sql).Scan(&horizon, &f.definitions, &f.estimates); err != nil {
 		return f, 0, fmt.Errorf("check the catalog for changes: %w", err)
 	}
 	return f, horizon, nil
@@ -163,7 +161,7 @@ func (e *estimates) narrow(ctx context.Context, conn *replication.Conn, ofAll st
 		return e.digest, nil
 	}
 	now := estimates{tables: tables, ofAll: ofAll}
-	err := conn.QueryRow(ctx, `SELECT `+digest("oid, reltuples")+` FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[] ||
+	err := postgres.QueryRow(ctx, conn, `SELECT `+digest("oid, reltuples")+` FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[] ||
   ARRAY(SELECT t.relid FROM unnest($1::oid[]) root, LATERAL `+replication.PartitionTreeSQL("root")+` t))`,
 		tables).Scan(&now.digest)
 	if err != nil {

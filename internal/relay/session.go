@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/ownership"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -30,10 +31,11 @@ type session struct {
 	o   Options
 	log zerolog.Logger
 
-	facts       replication.Facts
-	system      replication.System // of the server that streams
-	serverStart time.Time
-	spared      outbox.Spared // by the migration that a dry run tries
+	facts          replication.Facts
+	system         replication.System // of the server that streams
+	serverStart    time.Time
+	streamOpenedAt time.Time
+	spared         outbox.Spared // by the migration that a dry run tries
 	// historyErr is why the timeline history is unreadable. It matters only if the checkpoint is on another timeline.
 	historyErr error
 	created    bool // this session created the slot
@@ -59,18 +61,20 @@ type session struct {
 	targets     []*outbox.Target // outbox tables whose delivered rows are marked or deleted
 }
 
-// resources are what a session opens, in this order.
+// resources are what a session opens.
 type resources struct {
-	conn      *replication.Conn // for catalog queries
-	lookup    *lookup.Lookup
-	admin     *kafka.Client // for topics and the checkpoint topic
-	store     *kafka.Store
-	catalog   *kafka.Topics
-	sender    *ownership.Sender
-	stream    *replication.Stream
-	producer  *kafka.Producer
-	router    *router.Router
-	keyLookup *lookup.Keys
+	conn *replication.Conn // for catalog queries; the loop continues with it
+	// monitorConn is nil if the monitor must open its own; see pollConn.
+	monitorConn *replication.Conn
+	lookup      *lookup.Lookup
+	admin       *kafka.Client // for topics and the checkpoint topic
+	store       *kafka.Store
+	catalog     *kafka.Topics
+	sender      *ownership.Sender
+	stream      *replication.Stream
+	producer    *kafka.Producer
+	router      *router.Router
+	keyLookup   *lookup.Keys
 
 	placements *bindings.Placements // of router
 }
@@ -88,9 +92,30 @@ func (s *session) run(ctx context.Context) (err error) {
 	if err := s.open(ctx); err != nil {
 		return err
 	}
-	if len(s.o.Identities) > 0 {
-		s.memory.restartMove.Wait() // setIdentities would take it for another instance
+	// Invariant 3: the slot is the lease; fence, then read.
+	if err := s.lease(ctx); err != nil {
+		return err
 	}
+	if err := s.fence(ctx); err != nil {
+		return err
+	}
+	cp, err := s.resume(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.prepareRouting(ctx); err != nil {
+		return err
+	}
+	if err := s.sender.Record(ctx, s.pollConn()); err != nil {
+		s.log.Warn().Err(err).Msg("cannot record the outboxes' topics for other connectors; the next start tries again")
+	}
+	return s.explainRestore(ctx, s.reportWaitingEvent(ctx, s.runLoop(ctx, cp)))
+}
+
+// lease takes the slot, and creates it on a first start.
+func (s *session) lease(ctx context.Context) (err error) {
+	stopConnecting := s.connectProducer(ctx)
+	defer stopConnecting()
 	// Check for every refusal that can be detected before anything is created or changed.
 	if err := s.inspect(ctx); err != nil {
 		return err
@@ -98,7 +123,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	if _, err := s.findKept(ctx); err != nil { // an instance that stands by counts pending rows too
 		return err
 	}
-	if s.sender, err = ownership.NewSender(ctx, s.o.Spec, s.conn, s.admin, false); err != nil {
+	if s.sender, err = ownership.NewSender(ctx, s.o.Spec, s.pollConn(), s.admin, false); err != nil {
 		return err
 	}
 	s.sender.Running = &s.memory.rivals
@@ -112,24 +137,10 @@ func (s *session) run(ctx context.Context) (err error) {
 		return err
 	}
 	s.memory.restartMove.Wait()
-	// Invariant 3: the slot is the lease; fence, then read.
-	if err := s.acquireSlot(ctx); err != nil {
-		return err
-	}
-	if err := s.fence(ctx); err != nil {
-		return err
-	}
-	cp, err := s.resume(ctx)
-	if err != nil {
-		return err
-	}
-	if err := s.prepareRouting(ctx); err != nil {
-		return err
-	}
-	if err := s.sender.Record(ctx, s.conn); err != nil {
-		s.log.Warn().Err(err).Msg("cannot record the outboxes' topics for other connectors; the next start tries again")
-	}
-	return s.explainRestore(ctx, s.reportWaitingEvent(ctx, s.runLoop(ctx, cp)))
+	return s.acquireSlot(ctx, func() { // a wait may last days, and the brokers change meanwhile
+		stopConnecting()
+		s.undoPrepareToLead(ctx)
+	})
 }
 
 // verifyOriginal refuses a first start on a copy of another connector's database. A failed search does not stop it.
@@ -147,9 +158,7 @@ func (s *session) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	s.closeStream(ctx)
-	if s.producer != nil {
-		s.producer.Close()
-	}
+	s.undoPrepareToLead(ctx)
 	if s.admin != nil {
 		s.admin.Close()
 	}
@@ -170,13 +179,16 @@ func (s *session) closeStream(ctx context.Context) {
 // fence shuts out older instances. Only the holder of the slot may call it.
 func (s *session) fence(ctx context.Context) (err error) {
 	s.status.setPhase(connector.PhaseFencing)
-	o := s.o.Producer
-	o.OnUnchecked = s.reportUnchecked
-	s.producer, err = kafka.NewProducer(o, s.catalog, s.kafkaMetrics)
-	if err != nil {
-		return err
+	if s.producer == nil {
+		if err := s.newProducer(); err != nil {
+			return err
+		}
 	}
-	slot, _, err := replication.ReadSlot(ctx, s.conn, s.o.Slot) // its previous holder may have confirmed more
+	var slot replication.Slot
+	err = postgres.Together(ctx, s.conn, func() error { return s.lookup.ReadKeys(ctx) }, func() (err error) {
+		slot, _, err = replication.ReadSlot(ctx, s.conn, s.o.Slot) // its previous holder may have confirmed more
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -208,7 +220,7 @@ func (s *session) resume(ctx context.Context) (cp checkpoint.Checkpoint, err err
 		cp = s.firstCheckpoint()
 	}
 	if cp.Bindings != nil { // the previous holder of the slot may have found other tables and columns
-		if s.columns, err = lookup.BindColumns(ctx, s.conn, s.o.Router.Columns, cp.Bindings); err != nil {
+		if s.columns, err = lookup.BindColumns(ctx, s.pollConn(), s.o.Router.Columns, cp.Bindings); err != nil {
 			return cp, err
 		}
 	}
@@ -265,10 +277,7 @@ func (s *session) loadCheckpoint(ctx context.Context) (found bool, err error) {
 				Msg("checkpoint topic was written to but has no checkpoint")
 		}
 	}
-	if err := s.readDatabase(ctx); err != nil {
-		return false, err
-	}
-	if err := s.readSlot(ctx); err != nil {
+	if err := s.readDatabaseAndSlot(ctx); err != nil {
 		return false, err
 	}
 	f.Slot.ConfirmedFlush = max(f.Slot.ConfirmedFlush, s.from) // where the stream starts

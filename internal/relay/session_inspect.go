@@ -8,113 +8,44 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/ownership"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router/lookup"
-	"github.com/walrelay/walrelay/snapshot"
 )
 
-// open connects to PostgreSQL and Kafka.
-func (s *session) open(ctx context.Context) (err error) {
-	if err := kafka.VerifyCompression(s.o.Kafka.Brokers, s.o.Producer.Compression); err != nil {
-		return err
-	}
-	s.conn, err = s.o.Connect(ctx)
-	s.memory.linger(ctx, nil)
-	s.status.connected.Source.Store(err == nil)
-	if err != nil {
-		return err
-	}
-	s.lookup = lookup.New(context.WithoutCancel(ctx), s.conn)
-	if err := s.verifyPrimaryDSN(ctx); err != nil {
-		return err
-	}
-	if err := s.verifyReplicaDSN(ctx); err != nil {
-		return err
-	}
-	s.memory.reached.Source = true
-	// The monitor runs only while streaming, but the retained WAL matters most while sessions fail.
-	if wal, err := replication.ReadWAL(ctx, s.conn, s.o.Slot); err == nil {
-		s.status.setRetained(wal)
-	} else {
-		s.log.Debug().Err(err).Msg("cannot measure the retained WAL")
-	}
-	k, err := s.o.OpenKafka(ctx)
-	s.status.connected.Kafka.Store(err == nil)
-	if err != nil {
-		return err
-	}
-	s.admin, s.store, s.catalog = k.Client, k.Store, k.Topics
-	if !s.memory.reached.Kafka {
-		if err := kafka.VerifyTransactions(ctx, s.admin); err != nil {
-			return onKafka(err)
-		}
-	}
-	s.memory.reached.Kafka = true
-	return onKafka(s.store.EnsureTopic(ctx))
-}
-
-// verifyPrimaryDSN finds mistakes in source.primary-dsn when the process starts. The stream does not need the primary,
-// so it may be unreachable, or gone from DNS after a failover.
-func (s *session) verifyPrimaryDSN(ctx context.Context) error {
-	if s.memory.reached.Source || s.o.Snapshot.PrimaryDSN == "" {
-		return nil
-	}
-	conn, err := s.o.ConnectPrimary(ctx)
-	if err == nil {
-		_ = conn.Close(ctx) // it was not used
-	} else if replication.IsConfiguration(err) && !errors.Is(err, replication.ErrHostUnknown) {
-		return err
-	}
-	return nil
-}
-
-// verifyReplicaDSN finds mistakes in snapshot.dsn when the process starts. The stream does not need the replica, so it
-// may be away or promoted. Each read verifies it again, and waits.
-func (s *session) verifyReplicaDSN(ctx context.Context) error {
-	if s.memory.reached.Source || s.o.Replica() == nil {
-		return nil
-	}
-	if err := s.readDatabase(ctx); err != nil {
-		return err
-	}
-	err := snapshot.VerifyReplica(ctx, snapshot.ReaderOptions{
-		Connect: s.o.ConnectPrimary, Replica: s.o.Replica(), Source: s.facts.Database,
-	})
-	if _, refused := errors.AsType[*checkpoint.Refusal](err); refused ||
-		replication.IsConfiguration(err) && !errors.Is(err, replication.ErrHostUnknown) {
-		return err
-	}
-	return nil
-}
-
 // readFacts reads the facts that decide whether a start is possible. It changes nothing.
-func (s *session) readFacts(ctx context.Context) (err error) {
+func (s *session) readFacts(ctx context.Context) error {
+	if err := s.readServer(ctx); err != nil || s.store == nil { // a DryRun may lack Kafka
+		return err
+	}
+	return s.peekCheckpoint(ctx)
+}
+
+// readServer is the part of readFacts that asks PostgreSQL.
+func (s *session) readServer(ctx context.Context) error {
 	f := &s.facts
 	f.Managed, f.SlotName, f.CustomSlot = !s.o.Existing, s.o.Slot, s.o.Slot != s.o.DefaultSlot
 	f.Publication, f.CheckpointTopic = s.o.Publications.Publication, s.o.Checkpoint.Topic
-	if err := s.readDatabase(ctx); err != nil {
+	err := postgres.Together(ctx, s.conn, func() error { return s.readDatabaseAndSlot(ctx) }, func() error {
+		err := postgres.QueryRow(ctx, s.conn, "SELECT pg_catalog.pg_postmaster_start_time()").Scan(&s.serverStart)
+		if err != nil {
+			return fmt.Errorf("read the server's start time: %w", err)
+		}
+		return nil
+	}, func() error {
+		anchor, found, err := replication.ReadSlot(ctx, s.conn, replication.AnchorName(s.o.Slot))
+		f.AnchorFound, f.AnchorLost = found, anchor.Invalidation != "" || anchor.WALStatus == "lost"
 		return err
-	}
-	if err := s.conn.QueryRow(ctx, "SELECT pg_catalog.pg_postmaster_start_time()").Scan(&s.serverStart); err != nil {
-		return fmt.Errorf("read the server's start time: %w", err)
-	}
-	if s.o.UntilCaughtUp && s.memory.target == 0 {
+	})
+	if err == nil && s.o.UntilCaughtUp && s.memory.target == 0 {
 		s.memory.target = f.Database.WALEnd // later commits need not be delivered
 	}
-	if err := s.readSlot(ctx); err != nil {
-		return err
-	}
-	anchor, found, err := replication.ReadSlot(ctx, s.conn, replication.AnchorName(s.o.Slot))
-	if err != nil {
-		return err
-	}
-	f.AnchorFound = found
-	f.AnchorLost = anchor.Invalidation != "" || anchor.WALStatus == "lost"
-	if s.store == nil {
-		return nil // a DryRun without Kafka
-	}
+	return err
+}
+
+// peekCheckpoint is the part of readFacts that asks Kafka. It comes second, so the slot is not ahead of the checkpoint.
+func (s *session) peekCheckpoint(ctx context.Context) (err error) {
+	f := &s.facts
 	if f.Checkpoint, _, err = s.store.Peek(ctx); err != nil {
 		return onKafka(err)
 	}
@@ -132,9 +63,6 @@ func (s *session) readFacts(ctx context.Context) (err error) {
 // inspect returns the refusals that can be found before anything is created. DryRun makes the same checks.
 func (s *session) inspect(ctx context.Context) error {
 	f := &s.facts
-	if err := s.readFacts(ctx); err != nil {
-		return err
-	}
 	if err := s.awaitPromotion(); err != nil {
 		return err
 	}
@@ -150,7 +78,12 @@ func (s *session) inspect(ctx context.Context) error {
 	return errors.Join(s.planner().VerifyReadable(ctx, s.capturedPlan(), f.PublicationFound), s.loadTargets(ctx))
 }
 
-// readDatabase needs no second walsender if the stream was opened on a primary, whose timeline cannot have changed.
+func (s *session) readDatabaseAndSlot(ctx context.Context) error {
+	return postgres.Together(ctx, s.conn,
+		func() error { return s.readDatabase(ctx) }, func() error { return s.readSlot(ctx) })
+}
+
+// readDatabase needs no second walsender if the stream's is on a primary, whose timeline cannot change.
 func (s *session) readDatabase(ctx context.Context) (err error) {
 	db := &s.facts.Database
 	if s.stream == nil || db.InRecovery {
@@ -160,23 +93,25 @@ func (s *session) readDatabase(ctx context.Context) (err error) {
 		}
 		return err
 	}
-	*db, err = replication.ReadDatabase(ctx, s.conn)
+	if *db, err = replication.ReadDatabase(ctx, s.conn); err == nil && s.system.SystemID == "" {
+		err = s.identifySource(ctx) // only now, because a standby may have been promoted since the walsender began
+	}
 	db.SystemID, db.Timeline = s.system.SystemID, s.system.Timeline
 	return err
 }
 
-func (s *session) readSlot(ctx context.Context) (err error) {
+func (s *session) readSlot(ctx context.Context) error {
 	f := &s.facts
-	if f.Slot, f.SlotFound, err = replication.ReadSlot(ctx, s.conn, s.o.Slot); err != nil {
+	return postgres.Together(ctx, s.conn, func() (err error) {
+		f.Slot, f.SlotFound, err = replication.ReadSlot(ctx, s.conn, s.o.Slot)
 		return err
-	}
-	found, err := replication.PublicationExists(ctx, s.conn, f.Publication)
-	if err != nil {
+	}, func() (err error) {
+		f.PublicationFound, err = replication.PublicationExists(ctx, s.conn, f.Publication)
 		return err
-	}
-	f.PublicationFound = found
-	f.Claims, err = replication.ReadClaims(ctx, s.conn, s.o.Publications.Owner)
-	return err
+	}, func() (err error) {
+		f.Claims, err = replication.ReadClaims(ctx, s.conn, s.o.Publications.Owner)
+		return err
+	})
 }
 
 // planTables surveys the tables and plans the publications. It returns the survey's refusals.

@@ -43,7 +43,7 @@ func (s *session) prepareRouting(ctx context.Context) error {
 	}
 	names = slices.DeleteFunc(names, func(topic string) bool { return s.blocked[topic] != nil })
 	s.placements.TopicID = s.catalog.ID
-	written, err := s.planner().RefillTopics(ctx, s.topics(), s.o.Router, s.o.FormerTopic)
+	written, err := s.listPlanner().RefillTopics(ctx, s.topics(), s.o.Router, s.o.FormerTopic)
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (s *session) applyPlan(ctx context.Context) error {
 	}
 	var logged []replication.PublishedTable
 	for {
-		c, err := syncPublications(ctx, s.conn, s.plan, s.tables, s.log)
+		c, err := syncPublications(ctx, s.pollConn(), s.plan, s.tables, s.log)
 		if err == nil && stored.RowFilters == gapstate.HashFilters(s.o.Publications.Rows) { // otherwise the file asks for it
 			reportReset(&s.tables.Incidents, c)
 		}

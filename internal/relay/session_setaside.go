@@ -45,7 +45,7 @@ func (s *session) planIsCurrent(ctx context.Context) (bool, error) {
 	}
 	plan := s.plan
 	plan.InsertPending = !s.subscribed.has(plan.InsertPublication)
-	inSync, err := replication.InSync(ctx, s.conn, s.facts.Database, plan)
+	inSync, err := replication.InSync(ctx, s.pollConn(), s.facts.Database, plan)
 	if checkpoint.IsRefusal(err) {
 		return false, nil // the new plan decides
 	}

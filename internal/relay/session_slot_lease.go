@@ -25,6 +25,7 @@ func (s *session) ensureSlot(ctx context.Context) error {
 			return err
 		}
 	}
+	s.closeStream(ctx) // the creation needs a walsender too, and only one may be free
 	c, err := s.createSlot(ctx)
 	if err != nil {
 		return err
@@ -44,7 +45,7 @@ func (s *session) ensureSlot(ctx context.Context) error {
 }
 
 func (s *session) createSlot(ctx context.Context) (*checkpoint.SlotCreation, error) {
-	planner := s.planner()
+	planner := s.listPlanner()
 	before, err := planner.PublishedOIDs(ctx)
 	if err != nil {
 		return nil, err
@@ -97,8 +98,8 @@ func (s *session) loadCreation(ctx context.Context) (err error) {
 }
 
 // acquireSlot waits for the lease. While another instance holds the slot, this one stands by. It neither fences nor
-// alters publications.
-func (s *session) acquireSlot(ctx context.Context) error {
+// alters publications. onStandby is called before the first wait.
+func (s *session) acquireSlot(ctx context.Context, onStandby func()) error {
 	if s.o.Takeover && !s.memory.tookOver {
 		s.memory.tookOver = true
 		pid, err := replication.TerminateHolder(ctx, s.conn, s.o.Slot)
@@ -124,6 +125,7 @@ func (s *session) acquireSlot(ctx context.Context) error {
 			s.memory.slot.sawSlot(s.o.DSN, f.Checkpoint.Source)
 		}
 		if !waited {
+			onStandby()
 			s.status.recovered()
 			s.log.Info().Str("slot", s.o.Slot).AnErr("held", err).Msg(logmsg.SlotStandby)
 		}
@@ -131,24 +133,20 @@ func (s *session) acquireSlot(ctx context.Context) error {
 			return fmt.Errorf("wait for the slot: %w", err)
 		}
 	}
-	if err := s.lookup.ReadKeys(ctx); err != nil {
-		return err
-	}
 	s.logSubscription()
 	return nil
 }
 
-func (s *session) startStream(ctx context.Context) (err error) {
-	cfg, err := s.o.WalsenderConfig()
-	if err != nil {
-		return err
+func (s *session) startStream(ctx context.Context) error {
+	if s.stream == nil || time.Since(s.streamOpenedAt) > maxWalsenderIdle {
+		if err := s.openWalsender(ctx); err != nil {
+			return err
+		}
 	}
-	connector.OnWarning(func(text string) { s.status.addServerWarning(text, time.Now()) })(cfg)
-	if s.stream, err = replication.Open(ctx, cfg); err != nil {
-		return err
-	}
-	if err := s.identifySource(ctx); err != nil {
-		return err
+	if s.system.SystemID == "" || s.facts.Database.InRecovery { // the timeline of a standby can change
+		if err := s.identifySource(ctx); err != nil {
+			return err
+		}
 	}
 	o := replication.StreamOptions{
 		Slot: s.o.Slot, Publications: s.subscribed, From: s.from, Near: s.facts.Database.TransactionEnd,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/connector"
@@ -44,7 +45,8 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 		return err
 	}
 	sweepers := newSweepWorkers(ctx, in)
-	tables, poller, err := s.newCapture(ctx, cp, s.sweepOptions(sweepers), late)
+	load := requestLoader(kafka.NewStore(s.admin, s.o.Checkpoint), s.status) // a Store belongs to one goroutine
+	tables, poller, err := s.newCapture(ctx, cp, s.sweepOptions(sweepers), late, load)
 	if err != nil {
 		sweepers.Close()
 		return err
@@ -98,8 +100,8 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 
 	ctx, cancel := context.WithCancel(ctx)
 	s.status.setRereadAt(0)
+	conns.sourceConn, s.monitorConn = s.monitorConn, nil
 	m := s.newMonitor(conns, poller, in, cp.Publications)
-	load := requestLoader(kafka.NewStore(s.admin, s.o.Checkpoint), s.status) // a Store belongs to one goroutine
 	nextRequest := tables.NextRequest()
 	var background sync.WaitGroup
 	background.Go(func() { m.run(ctx) })
@@ -174,6 +176,7 @@ func (s *session) findKept(ctx context.Context) (outbox.Kept, error) {
 
 func (s *session) newCapture(
 	ctx context.Context, cp checkpoint.Checkpoint, sweeps sweep.Options, late *undelivered.Sender,
+	load capture.RequestLoader,
 ) (*capture.Coordinator, *capture.CatalogWatcher, error) {
 	tables, err := capture.NewCoordinator(ctx, cp, s.facts.Slot.ConfirmedFlush, capture.Options{
 		Planner: s.planner(), Hidden: s.hiddenColumns(), State: s.tables, Limits: s.o.Limits, Sweep: sweeps,
@@ -188,7 +191,17 @@ func (s *session) newCapture(
 	}
 	s.router.OnTruncate, s.router.OnIncomplete = tables.TruncateRouted, tables.Incomplete
 	s.router.OnRenamed, s.events.OnUse = tables.Renamed, tables.EventTopicUsed
-	poller, err := tables.Resume(ctx, cp, withoutOrders(requestLoader(s.store, s.status), late))
+	// Resume needs the requests last, so they are loaded meanwhile.
+	requests := sync.OnceValues(func() (snapshot.RequestBatch, error) { return load(ctx, cp.Requests) })
+	loaded := func(context.Context, int64) (snapshot.RequestBatch, error) { return requests() }
+	var poller *capture.CatalogWatcher
+	err = connect.SideBySide(ctx, func(ctx context.Context) (err error) {
+		poller, err = tables.Resume(ctx, s.pollConn(), cp, withoutOrders(loaded, late))
+		return err
+	}, func(context.Context) error {
+		_, err := requests()
+		return err
+	})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -32,7 +32,7 @@ import (
 
 func (s *session) surveyInput() survey.Input {
 	return survey.Input{
-		Conn: s.conn, Role: s.facts.Database.Role.Name, Checkpoint: s.facts.Checkpoint,
+		Conn: s.pollConn(), Role: s.facts.Database.Role.Name, Checkpoint: s.facts.Checkpoint,
 		Grantee: s.facts.Database.Role.Grantee, Owner: s.facts.Database.Role.Owner,
 		PublicationFound: s.facts.PublicationFound, Topics: s.catalog, Hidden: s.columns,
 		CheckTopics: s.topicCheck(), Writers: s.writers(), Placements: s.placements,
@@ -60,6 +60,13 @@ func (s *session) planner() *capture.Planner {
 		EventsWait: s.o.EventsWait, Unclaimed: s.surveyor.IsUnclaimedOutbox, BlockedTopics: s.blocked,
 		Unfinished: s.surveyor.Unfinished(), Spared: s.spared,
 	}
+}
+
+// listPlanner returns a Planner for a step of the start that lists the published tables.
+func (s *session) listPlanner() *capture.Planner {
+	p := s.planner()
+	p.Conn = s.pollConn()
+	return p
 }
 
 func (s *session) outboxCatalog() outbox.Catalog {

@@ -47,7 +47,7 @@ func (s *beginningSim) begin(state *capture.State) {
 		Topic: func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: s.topicOf(table)} },
 	})
 	s.must(err)
-	s.watcher, err = tables.Resume(ctx, cp, s.kafka.requestsFrom)
+	s.watcher, err = tables.Resume(ctx, nil, cp, s.kafka.requestsFrom)
 	s.must(err)
 	s.watcher.OnWaiting = func([]string) {}
 	tables.Start(backlogReaders{s.newReaders(orderReader), s}, cp.Position.LSN)

@@ -139,7 +139,7 @@ func (s *sim) startSession(state *capture.State) {
 	})
 	s.must(err)
 	r.OnTruncate, r.OnIncomplete = tables.TruncateRouted, tables.Incomplete
-	s.watcher, err = tables.Resume(ctx, cp, s.kafka.requestsFrom)
+	s.watcher, err = tables.Resume(ctx, nil, cp, s.kafka.requestsFrom)
 	s.must(err)
 	s.watcher.OnWaiting, s.nextRequest = func([]string) {}, tables.NextRequest()
 	tables.Start(s.newReaders(orderReader), cp.Position.LSN)

@@ -16,8 +16,7 @@ import (
 // does not go through capture.Catalog.
 
 var parseSimDSN = sync.OnceValues(func() (*pgx.ConnConfig, error) {
-	return pgx.ParseConfig("postgres://c:c@simulated.invalid/db?sslmode=disable&target_session_attrs=any" +
-		"&default_query_exec_mode=simple_protocol")
+	return pgx.ParseConfig("postgres://c:c@simulated.invalid/db?sslmode=disable&target_session_attrs=any")
 })
 
 // connect returns a connection in memory, which ends with the session.
@@ -43,24 +42,43 @@ func (s *sim) servePrivileges(b *pgproto3.Backend) {
 	b.Send(&pgproto3.AuthenticationOk{})
 	b.Send(&pgproto3.ParameterStatus{Name: "standard_conforming_strings", Value: "on"})
 	b.Send(&pgproto3.ParameterStatus{Name: "client_encoding", Value: "UTF8"})
-	for {
-		b.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
-		if b.Flush() != nil {
-			return
-		}
-		message, err := b.Receive()
-		if err != nil {
-			return
-		}
-		if q, ok := message.(*pgproto3.Query); !ok || !strings.Contains(q.String, "has_table_privilege") {
+	b.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
+	if b.Flush() != nil {
+		return
+	}
+	prepared, asksRights := map[string]bool{}, false
+	for message, err := b.Receive(); err == nil; message, err = b.Receive() {
+		switch m := message.(type) {
+		case *pgproto3.Parse:
+			prepared[m.Name] = strings.Contains(m.Query, "has_table_privilege")
+			if isAboutPlans := strings.Contains(strings.ToLower(m.Query), "plan"); !prepared[m.Name] && !isAboutPlans {
+				s.fail("the database cannot answer %s", m.Query)
+			}
+			b.Send(&pgproto3.ParseComplete{})
+		case *pgproto3.Bind:
+			asksRights = prepared[m.PreparedStatement]
+			b.Send(&pgproto3.BindComplete{})
+		case *pgproto3.Describe:
+			if m.ObjectType == 'S' {
+				b.Send(&pgproto3.ParameterDescription{})
+			}
+			b.Send(&pgproto3.RowDescription{Fields: []pgproto3.FieldDescription{
+				{DataTypeOID: pgtype.OIDOID}, {DataTypeOID: pgtype.BoolOID}, {DataTypeOID: pgtype.BoolOID},
+			}})
+		case *pgproto3.Execute:
+			for _, t := range s.db.all() {
+				if asksRights {
+					b.Send(&pgproto3.DataRow{Values: [][]byte{fmt.Append(nil, t.rel.OID), []byte("t"), []byte("f")}})
+				}
+			}
+			b.Send(&pgproto3.CommandComplete{})
+		case *pgproto3.Sync:
+			b.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
+			if b.Flush() != nil {
+				return
+			}
+		default:
 			s.fail("the database cannot answer %+v", message)
 		}
-		b.Send(&pgproto3.RowDescription{Fields: []pgproto3.FieldDescription{
-			{DataTypeOID: pgtype.OIDOID}, {DataTypeOID: pgtype.BoolOID}, {DataTypeOID: pgtype.BoolOID},
-		}})
-		for _, t := range s.db.all() {
-			b.Send(&pgproto3.DataRow{Values: [][]byte{fmt.Append(nil, t.rel.OID), []byte("t"), []byte("f")}})
-		}
-		b.Send(&pgproto3.CommandComplete{})
 	}
 }

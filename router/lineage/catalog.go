@@ -16,6 +16,7 @@ type catalog struct {
 	viaRoot    bool // the publication has publish_via_partition_root
 	walEnd     checkpoint.LSN
 	oldestSlot checkpoint.LSN // no slot of the database sends anything before it
+	claims     replication.Claims
 }
 
 type catalogTable struct {
@@ -48,7 +49,7 @@ func (c catalog) root(oid uint32) uint32 {
 const parentSQL = `CASE WHEN c.relispartition
   THEN coalesce((SELECT min(inhparent::int8) FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid), 0) ELSE 0 END::oid`
 
-func readCatalog(ctx context.Context, conn *replication.Conn, publication string) (catalog, error) {
+func readCatalog(ctx context.Context, conn *replication.Conn, rules Rules) (catalog, error) {
 	inSchema := ""
 	if replication.ServerMajor(conn.PgConn()) >= 15 {
 		inSchema = ` OR c.relnamespace IN (
@@ -68,17 +69,24 @@ SELECT c.oid, n.nspname::text, c.relname::text, ` + parentSQL + `, ` + inheritsS
 		t   catalogTable
 	)
 	columns := []any{&oid, &t.schema, &t.name, &t.parent, &t.inherits, &t.partitioned, &t.listed, &c.viaRoot}
-	if err := postgres.RelistEach(ctx, conn, columns, func() { c.tables[oid] = t }, query, publication); err != nil {
-		return catalog{}, fmt.Errorf("read partition trees: %w", err)
-	}
-	var err error
-	c.walEnd, c.oldestSlot, err = ReadWAL(ctx, conn) // last, so that walEnd follows every drop that the list shows
+	err := postgres.Together(ctx, conn, func() error {
+		if err := postgres.RelistEach(ctx, conn, columns, func() { c.tables[oid] = t }, query, rules.Publication); err != nil {
+			return fmt.Errorf("read partition trees: %w", err)
+		}
+		return nil
+	}, func() (err error) {
+		c.walEnd, c.oldestSlot, err = ReadWAL(ctx, conn) // second, so that walEnd follows every drop that the list shows
+		return err
+	}, func() (err error) {
+		c.claims, err = replication.ReadClaims(ctx, conn, rules.Self)
+		return err
+	})
 	return c, err
 }
 
 // ReadWAL returns the end of the WAL, and the LSN before which no slot of the database sends anything.
 func ReadWAL(ctx context.Context, conn *replication.Conn) (end, oldestSlot checkpoint.LSN, err error) {
-	err = conn.QueryRow(ctx, catalogsql.WALEndQuery+`, (SELECT coalesce(min(confirmed_flush_lsn), '0/0')::text
+	err = postgres.QueryRow(ctx, conn, catalogsql.WALEndQuery+`, (SELECT coalesce(min(confirmed_flush_lsn), '0/0')::text
   FROM pg_catalog.pg_replication_slots WHERE database = current_database())`).
 		Scan(catalogsql.Parsed(&end, checkpoint.ParseLSN), catalogsql.Parsed(&oldestSlot, checkpoint.ParseLSN))
 	if err != nil {
@@ -93,10 +101,7 @@ func readTable(ctx context.Context, conn *replication.Conn, oid uint32) (t catal
        coalesce(n.nspname::text, ''), coalesce(c.relname::text, '')
   FROM (SELECT) one LEFT JOIN pg_catalog.pg_class c ON c.oid = $1
   LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace`
-	err = postgres.Prepare(ctx, conn, query) // it may run for each RELATION message
-	if err == nil {
-		err = conn.QueryRow(ctx, query, oid).Scan(&t.parent, &t.inherits, &t.schema, &t.name)
-	}
+	err = postgres.QueryRow(ctx, conn, query, oid).Scan(&t.parent, &t.inherits, &t.schema, &t.name)
 	if err != nil {
 		return t, fmt.Errorf("read the parent of table %d: %w", oid, err)
 	}

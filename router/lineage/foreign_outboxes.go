@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -29,12 +29,10 @@ type foreignRoute struct {
 }
 
 // readSenders returns forest.senders.
-func (t *Tracker) readSenders(ctx context.Context, conn *replication.Conn, f forest) (map[uint32]string, error) {
-	self := t.rules.Self
-	claims, err := replication.ReadClaims(ctx, conn, self)
-	if err != nil {
-		return nil, err
-	}
+func (f forest) readSenders(
+	ctx context.Context, conn *replication.Conn, claims replication.Claims,
+) (map[uint32]string, error) {
+	self := claims.Self
 	others := slices.DeleteFunc(claims.List, func(c replication.Claim) bool {
 		return c.Owner.IsZero() || c.Owner.Connector == self.Connector || c.Owner.Slot == self.Slot
 	})
@@ -67,7 +65,7 @@ func (f forest) guessOutboxes(
 	ctx context.Context, conn *replication.Conn, claim replication.Claim, senders map[uint32]string,
 ) error {
 	var s shape
-	rows := catalogsql.Query(ctx, conn, outboxLikeSQL, claim.Publication)
+	rows := postgres.Query(ctx, conn, outboxLikeSQL, claim.Publication)
 	_, err := pgx.ForEachRow(rows, []any{&s.oid, &s.columns}, func() error {
 		s.table = f.tables[s.oid]
 		if s.looksLikeOutbox() {

@@ -24,16 +24,17 @@ const inheritsSQL = `CASE WHEN c.relispartition THEN '' ELSE array_to_string(ARR
 // ReadInheritance returns, for each child, all tables that it inherits from at any depth. If only is not 0, it covers
 // just that table and those above it.
 func ReadInheritance(ctx context.Context, conn *replication.Conn, only uint32) (map[uint32][]uint32, error) {
-	children := "SELECT inhrelid FROM pg_catalog.pg_inherits"
+	children, args := "SELECT inhrelid FROM pg_catalog.pg_inherits", []any{}
 	if only != 0 {
-		children = catalogsql.SelfAndAncestors(fmt.Sprintf("'%d'::oid", only))
+		children, args = catalogsql.SelfAndAncestors("$1::oid"), []any{only}
 	}
 	query := `SELECT c.oid, ` + inheritsSQL + ` FROM pg_catalog.pg_class c
  WHERE c.oid = ANY (ARRAY(` + children + `)) AND c.relkind = 'r' AND c.relpersistence <> 't' AND NOT c.relispartition`
 	f := forest{tables: map[uint32]checkpoint.BoundTable{}}
 	var oid uint32
 	var b checkpoint.BoundTable
-	if err := postgres.RelistEach(ctx, conn, []any{&oid, &b.Inherits}, func() { f.tables[oid] = b }, query); err != nil {
+	err := postgres.RelistEach(ctx, conn, []any{&oid, &b.Inherits}, func() { f.tables[oid] = b }, query, args...)
+	if err != nil {
 		return nil, fmt.Errorf("read the parents of tables: %w", err)
 	}
 	above := map[uint32][]uint32{}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -15,29 +16,53 @@ import (
 func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 	t.reading.Lock()
 	defer t.reading.Unlock()
-	c, err := readCatalog(ctx, conn, t.rules.Publication)
+	// The tables are usually the known ones, so their columns are read in the same round trip.
+	var c catalog
+	var tables []replication.NumberedTable
+	expected := t.toCompare(t.load())
+	err := postgres.Together(ctx, conn, func() (err error) {
+		c, err = readCatalog(ctx, conn, t.rules)
+		return err
+	}, func() (err error) {
+		tables, err = readColumns(ctx, conn, expected)
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	f := t.merge(t.load(), c)
-	if f.senders, err = t.readSenders(ctx, conn, f); err != nil {
+	if f.senders, err = f.readSenders(ctx, conn, c.claims); err != nil {
 		return err
 	}
-	var tables []replication.NumberedTable
-	if t.protectsAny(f) {
-		var oids []uint32
-		for oid, b := range f.tables {
-			if b.Dropped == 0 && !f.attached[oid] {
-				oids = append(oids, oid)
-			}
-		}
-		if tables, err = replication.NumberedColumns(ctx, conn, nil, oids); err != nil {
+	if oids := t.toCompare(f); !slices.Equal(oids, expected) {
+		if tables, err = readColumns(ctx, conn, oids); err != nil {
 			return err
 		}
 	}
 	t.store(t.review(f, tables))
 	f.writers.expire(c)
 	return nil
+}
+
+// toCompare returns the sorted tables whose columns the review needs.
+func (t *Tracker) toCompare(f forest) (oids []uint32) {
+	if !t.protectsAny(f) {
+		return nil
+	}
+	for oid, b := range f.tables {
+		if b.Dropped == 0 && !f.attached[oid] {
+			oids = append(oids, oid)
+		}
+	}
+	slices.Sort(oids)
+	return oids
+}
+
+func readColumns(ctx context.Context, conn *replication.Conn, oids []uint32) ([]replication.NumberedTable, error) {
+	if len(oids) == 0 {
+		return nil, nil
+	}
+	return replication.NumberedColumns(ctx, conn, nil, oids)
 }
 
 // protectsAny reports whether any table is protected, or was until this start. If none is, no columns are compared.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -32,7 +32,7 @@ func (t *Tracker) PossibleRoots(ctx context.Context, conn *replication.Conn, rel
 	for _, c := range rel.Columns {
 		columns = append(columns, c.Name)
 	}
-	rows := catalogsql.Query(ctx, conn, `
+	rows := postgres.Query(ctx, conn, `
 SELECT c.oid FROM pg_catalog.pg_class c
  WHERE c.relkind = 'r' AND (c.relhassubclass OR c.oid = ANY ($1::oid[])) AND NOT EXISTS (
        SELECT FROM pg_catalog.pg_attribute a

@@ -81,7 +81,7 @@ func settleRead(attributes []replication.Attribute, c *replication.Change) []rep
 
 // readHorizon returns the end of WAL, and the catalog_xmin of a slot or 0.
 func (l *Lookup) readHorizon(ctx context.Context, slot string) (walEnd checkpoint.LSN, xmin checkpoint.XID, err error) {
-	err = l.conn.QueryRow(ctx, catalogsql.WALEndQuery+`, (
+	err = postgres.QueryRow(ctx, l.conn, catalogsql.WALEndQuery+`, (
 SELECT greatest(min(next.xid - ((next.xid - s.catalog_xmin::text::int8) & 4294967295)), 0)
   FROM pg_catalog.pg_replication_slots s,
        (SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8 AS xid) next

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/lineage"
@@ -47,7 +48,15 @@ func BindColumns(
 		return Columns{Options: configured}, nil
 	}
 	entries := slices.Collect(maps.Keys(configured))
-	oids, err := candidateTables(ctx, conn, slices.DeleteFunc(slices.Clone(entries), isName), known.Tables)
+	var oids []uint32
+	var above map[uint32][]uint32
+	err := postgres.Together(ctx, conn, func() (err error) {
+		oids, err = candidateTables(ctx, conn, slices.DeleteFunc(slices.Clone(entries), isName), known.Tables)
+		return err
+	}, func() (err error) {
+		above, err = lineage.ReadInheritance(ctx, conn, 0)
+		return err
+	})
 	if err != nil {
 		return Columns{}, err
 	}
@@ -55,10 +64,6 @@ func BindColumns(
 		for _, t := range list {
 			oids = append(oids, t.OID)
 		}
-	}
-	above, err := lineage.ReadInheritance(ctx, conn, 0)
-	if err != nil {
-		return Columns{}, err
 	}
 	tables, err := replication.NumberedColumns(ctx, conn, entries, slices.AppendSeq(oids, maps.Keys(above)))
 	if err != nil {
@@ -78,7 +83,7 @@ func (c Columns) Check(
 	ctx context.Context, conn *replication.Conn, configured map[string]router.ColumnOptions, oid uint32,
 ) error {
 	var oids []uint32 // the root comes first
-	err := conn.QueryRow(ctx, `SELECT ARRAY[coalesce(pg_catalog.pg_partition_root($1::oid)::oid, $1::oid)] ||
+	err := postgres.QueryRow(ctx, conn, `SELECT ARRAY[coalesce(pg_catalog.pg_partition_root($1::oid)::oid, $1::oid)] ||
   ARRAY(SELECT pg_catalog.pg_partition_ancestors($1::oid)::oid)`, oid).Scan(&oids)
 	if err != nil {
 		return fmt.Errorf("read the ancestors of table %d: %w", oid, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -35,7 +36,7 @@ func (l *Lookup) Dimensions(c *replication.Change) ([]int, error) {
 	}
 	ctx, cancel := context.WithTimeout(l.base, Timeout)
 	defer cancel()
-	rows := catalogsql.Query(ctx, l.conn, declaredColumnsSQL, c.Relation.OID)
+	rows := postgres.Query(ctx, l.conn, declaredColumnsSQL, c.Relation.OID)
 	declared, err := pgx.CollectRows(rows, pgx.RowToStructByPos[declaredColumn])
 	if err != nil {
 		return nil, fmt.Errorf("read the dimensions of arrays: %w", err)

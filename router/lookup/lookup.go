@@ -42,12 +42,14 @@ func New(base context.Context, conn *replication.Conn) *Lookup {
 func (l *Lookup) Session() (base context.Context, conn *replication.Conn) { return l.base, l.conn }
 
 // ReadKeys caches all primary keys, in case a table is dropped before the stream has sent its changes.
-func (l *Lookup) ReadKeys(ctx context.Context) (err error) {
-	if l.keys, err = replication.PrimaryKeys(ctx, l.conn); err != nil {
+func (l *Lookup) ReadKeys(ctx context.Context) error {
+	return postgres.Together(ctx, l.conn, func() (err error) {
+		l.keys, err = replication.PrimaryKeys(ctx, l.conn)
 		return err
-	}
-	l.leaves, err = replication.LeafColumns(ctx, l.conn, 0)
-	return err
+	}, func() (err error) {
+		l.leaves, err = replication.LeafColumns(ctx, l.conn, 0)
+		return err
+	})
 }
 
 // PrimaryKey is a replication.KeyLookup. It is called for each RELATION message, which precedes a table's first

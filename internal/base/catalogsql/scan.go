@@ -1,22 +1,9 @@
 package catalogsql
 
 import (
-	"context"
 	"database/sql"
 	"fmt"
 )
-
-// Querier is a connection or a transaction of pgx. R is pgx.Rows.
-type Querier[R any] interface {
-	Query(ctx context.Context, query string, args ...any) (R, error)
-}
-
-// Query returns rows for pgx.CollectRows or pgx.ForEachRow. If the query fails, the rows hold its error, and those
-// functions return it.
-func Query[R any](ctx context.Context, q Querier[R], query string, args ...any) R {
-	rows, _ := q.Query(ctx, query, args...)
-	return rows
-}
 
 // Parsed returns a destination for Scan that stores a text column in v, converted by parse.
 func Parsed[T any](v *T, parse func(string) (T, error)) sql.Scanner {

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -22,7 +23,7 @@ const (
 // checkExtensions warns about installed extensions that reject statements on a published table.
 func (d *database) checkExtensions(ctx context.Context) error {
 	var timescale bool
-	err := d.conn.QueryRow(ctx, "SELECT "+catalogsql.HasTimescale).Scan(&timescale)
+	err := postgres.QueryRow(ctx, d.conn, "SELECT "+catalogsql.HasTimescale).Scan(&timescale)
 	if err != nil {
 		return fmt.Errorf("list extensions: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -66,7 +67,7 @@ func (d *database) checkCapacity(ctx context.Context, r reserve) error {
 	slots, senders := capacity{used: db.Slots, limit: db.MaxSlots}, capacity{limit: db.MaxWALSenders, own: 1}
 	var held, active int
 	var started time.Time // a standby or a clone has the same system identifier, but its own slots
-	err := d.conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, d.conn, `
 SELECT (SELECT count(*) FROM pg_catalog.pg_stat_replication WHERE application_name <> $1),
        count(*), count(*) FILTER (WHERE active), pg_catalog.pg_postmaster_start_time()
   FROM pg_catalog.pg_replication_slots WHERE `+cmp.Or(r.holds, "false"),

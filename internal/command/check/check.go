@@ -94,6 +94,9 @@ func Run(ctx context.Context, o Options) (Report, *Summary) {
 		}
 	}
 	db.found = append(db.found, checkOutboxes(ctx, db, k)...)
+	if db.conn != nil {
+		_ = db.conn.Close(ctx) // nothing was written
+	}
 	db.found = append(db.found, checkMessages(o)...)
 	var restart, rest Report
 	for _, f := range slices.Concat(db.found, k.found, checkRegistry(ctx, o)) {

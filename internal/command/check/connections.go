@@ -61,8 +61,8 @@ SELECT l.* FROM pg_catalog.pg_roles r, pg_catalog.pg_database d, LATERAL (VALUES
   ('ROLE', r.rolname::text, r.rolconnlimit, (SELECT count(*) FROM others WHERE usesysid = r.oid)),
   ('DATABASE', d.datname::text, d.datconnlimit, (SELECT count(*) FROM others WHERE datid = d.oid)),
   ('', '', pg_catalog.current_setting('max_connections')::int, (SELECT count(*) FROM others) +
-    (SELECT coalesce(sum(setting::int), 0) FROM pg_catalog.pg_settings
-      WHERE name IN ('superuser_reserved_connections', 'reserved_connections') AND NOT r.rolsuper))
+    CASE WHEN r.rolsuper THEN 0 ELSE pg_catalog.current_setting('superuser_reserved_connections')::int +
+      coalesce(pg_catalog.current_setting('reserved_connections', true)::int, 0) END)
   ) l (kind, name, most, used)
  WHERE r.rolname = session_user AND d.datname = pg_catalog.current_database()
    AND l.most >= 0 AND (l.kind = '' OR NOT r.rolsuper)
@@ -79,7 +79,7 @@ func (d *database) checkConnections(ctx context.Context, conn *replication.Conn,
 	var kind, name string
 	var most, used int
 	before := len(d.found)
-	rows, _ := conn.Query(ctx, connectionLimitsSQL, d.o.AppName) // ForEachRow returns the error
+	rows := postgres.Query(ctx, conn, connectionLimitsSQL, d.o.AppName)
 	_, err := pgx.ForEachRow(rows, []any{&kind, &name, &most, &used}, func() error {
 		free, limit, status := max(most-used, 0), "max_connections", Warning
 		if free >= ample {

@@ -54,7 +54,8 @@ SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery()
 func (d *database) estimate(ctx context.Context, tables, outboxes []uint32) (*Estimate, error) {
 	var all, backlog Estimate
 	for e, oids := range map[*Estimate][]uint32{&all: tables, &backlog: outboxes} {
-		if err := d.conn.QueryRow(ctx, sizesSQL, oids, envelopeBytes).Scan(&e.Rows, &e.Read, &e.Written); err != nil {
+		sizes := postgres.QueryRow(ctx, d.conn, sizesSQL, oids, envelopeBytes)
+		if err := sizes.Scan(&e.Rows, &e.Read, &e.Written); err != nil {
 			return nil, err
 		}
 		e.setDuration(int64(d.o.Survey.Snapshot.MaxRate))

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -21,7 +22,7 @@ func (d *database) checkFailoverSlots(ctx context.Context) error {
 		return err
 	}
 	var plugins map[string]string // by slot
-	err = d.conn.QueryRow(ctx, `SELECT json_object_agg(slot_name, plugin) FROM pg_catalog.pg_replication_slots
+	err = postgres.QueryRow(ctx, d.conn, `SELECT json_object_agg(slot_name, plugin) FROM pg_catalog.pg_replication_slots
  WHERE slot_type = 'logical' AND NOT temporary`).Scan(&plugins)
 	if err != nil {
 		return fmt.Errorf("list the slots: %w", err)

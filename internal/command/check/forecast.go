@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/membership"
 	"github.com/walrelay/walrelay/internal/tables/partitions"
 	"github.com/walrelay/walrelay/internal/tables/survey"
@@ -151,7 +151,7 @@ func (f *forecast) readSizes(ctx context.Context, conn *replication.Conn, tables
 		oids = append(oids, t.OID)
 	}
 	f.formerSizes = maps.Clone(f.sizes)
-	_, err := pgx.ForEachRow(catalogsql.Query(ctx, conn, sizeSQL, oids), []any{&name, &s.rows, &s.written}, func() error {
+	_, err := pgx.ForEachRow(postgres.Query(ctx, conn, sizeSQL, oids), []any{&name, &s.rows, &s.written}, func() error {
 		f.sizes[name] = s
 		return nil
 	})

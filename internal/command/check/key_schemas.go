@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -48,8 +49,15 @@ func (s *section) checkKeySchemas(
 			withNamedKey = append(withNamedKey, t.OID)
 		}
 	}
+	var mayBeDenied bool // the next query takes long to plan
+	err := postgres.QueryRow(ctx, conn, `
+SELECT NOT bool_and(pg_catalog.has_schema_privilege($1::name, n, 'USAGE')) FROM (
+  SELECT oprnamespace FROM pg_catalog.pg_operator UNION SELECT collnamespace FROM pg_catalog.pg_collation
+  UNION SELECT typnamespace FROM pg_catalog.pg_type) s (n)`, role.Name).Scan(&mayBeDenied)
 	var schemas []string
-	err := conn.QueryRow(ctx, keySchemasSQL(), role.Name, tables, withNamedKey, o.NewTables != "").Scan(&schemas)
+	if err == nil && mayBeDenied {
+		err = postgres.QueryRow(ctx, conn, keySchemasSQL(), role.Name, tables, withNamedKey, o.NewTables != "").Scan(&schemas)
+	}
 	if err != nil {
 		return fmt.Errorf("read privileges on the schemas of key types: %w", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/guard"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -54,6 +55,19 @@ func (r Report) ChosenWay() string {
 	return ""
 }
 
+// publisherPatterns returns the patterns of the publisher function, if the role may call it.
+func (d *database) publisherPatterns(ctx context.Context) (patterns []string, err error) {
+	var exists bool // the next query takes long to plan
+	err = postgres.QueryRow(ctx, d.conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_proc WHERE proname = $1)",
+		d.facts.Publication).Scan(&exists)
+	if err != nil || !exists {
+		return nil, err
+	}
+	err = postgres.QueryRow(ctx, d.conn, "SELECT ARRAY(SELECT coalesce(pattern, '') FROM ("+
+		guard.PublisherInstalledSQL("$1", "current_user")+") f)", d.facts.Publication).Scan(&patterns)
+	return patterns, err
+}
+
 // checkNewTables reports what happens to a table that is created later, or adds the fix for the chosen way.
 func (d *database) checkNewTables(ctx context.Context) error {
 	role, publication, way := d.facts.Database.Role, d.facts.Publication, d.o.NewTables
@@ -63,9 +77,7 @@ func (d *database) checkNewTables(ctx context.Context) error {
 	if d.o.Polling || !d.facts.Managed || role.Superuser || !later && way == "" {
 		return nil
 	}
-	var installed []string
-	err := d.conn.QueryRow(ctx, "SELECT ARRAY(SELECT coalesce(pattern, '') FROM ("+
-		guard.PublisherInstalledSQL("$1", "current_user")+") f)", publication).Scan(&installed)
+	installed, err := d.publisherPatterns(ctx)
 	if err != nil {
 		return fmt.Errorf("look for function %s: %w", guard.PublisherName(publication), err)
 	}
@@ -113,7 +125,7 @@ func (d *database) checkNewTables(ctx context.Context) error {
 func (d *database) grantOwners(ctx context.Context, owners []string) (string, error) {
 	var inherits bool
 	var wider []string
-	err := d.conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, d.conn, `
 SELECT rolinherit, ARRAY(
   SELECT o.rolname::text FROM pg_catalog.pg_roles o WHERE o.rolname = ANY ($1)
      AND (o.rolsuper OR o.rolcreaterole OR o.rolcreatedb OR o.rolbypassrls OR o.oid < 16384 OR EXISTS (

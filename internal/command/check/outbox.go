@@ -52,7 +52,7 @@ func checkOutboxes(ctx context.Context, db *database, k *cluster) Report {
 	if len(oids) == 0 && db.facts.Checkpoint.IsZero() { // otherwise an outbox may be set aside
 		return nil
 	}
-	c := &outboxes{section: section{area: areaTables}, o: db.o, stored: db.facts.Checkpoint}
+	c := &outboxes{section: section{area: areaTables}, o: db.o, stored: db.facts.Checkpoint, conn: db.conn}
 	if k.client == nil {
 		return c.checkWithoutKafka(ctx, oids)
 	}
@@ -64,13 +64,8 @@ func checkOutboxes(ctx context.Context, db *database, k *cluster) Report {
 	return c.found
 }
 
-func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
-	if c.conn, err = c.o.Source(ctx); err != nil {
-		return err
-	}
-	defer func() { _ = c.conn.Close(ctx) }() // nothing was written
-	limits := postgres.Settings{"statement_timeout": "30s", "lock_timeout": "5s"}
-	if err := postgres.Set(ctx, c.conn, limits); err != nil {
+func (c *outboxes) check(ctx context.Context, oids []uint32) error {
+	if err := limitStatements(ctx, c.conn); err != nil {
 		return err
 	}
 	defer postgres.ReadTogether(c.conn, oids).End()
@@ -107,18 +102,21 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 }
 
 func (c *outboxes) checkTable(ctx context.Context, rel *replication.Relation, name string) error {
-	var role, grantee string
+	var role string
 	var readable, secured bool
 	err := postgres.QueryTable(ctx, c.conn, `
-SELECT current_user::text, `+catalogsql.Grantee("current_user")+`::text,
-       `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
-  FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&role, &grantee, &readable, &secured)
+SELECT current_user::text, `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
+  FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&role, &readable, &secured)
 	if err != nil {
 		return fmt.Errorf("read its privileges: %w", err)
 	}
 	if !readable { // the dry run of the start has reported that, if the connector needs the rows now
-		c.addUnreadable(rel, role, grantee, false)
-		return nil
+		grantee, err := replication.ReadGrantee(ctx, c.conn)
+		if err == nil {
+			c.addUnreadable(rel, role, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s",
+				quoting.SQLName(rel.Schema), quoting.SQLName(grantee), quoting.SQLName(rel.Schema, rel.Name)))
+		}
+		return err
 	}
 	if _, err := c.router.Check(rel, true); err != nil {
 		return err
@@ -128,7 +126,7 @@ SELECT current_user::text, `+catalogsql.Grantee("current_user")+`::text,
 		return err
 	}
 	if secured {
-		c.addUnreadable(rel, role, grantee, true)
+		c.addUnreadable(rel, role, "ALTER ROLE "+quoting.SQLName(role)+" BYPASSRLS")
 	} else if err := c.checkLostSlot(ctx, rel, &t); err != nil {
 		return err
 	}

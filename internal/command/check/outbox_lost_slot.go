@@ -62,15 +62,10 @@ func (c *outboxes) checkWithoutKafka(ctx context.Context, oids []uint32) Report 
 // idOutboxUnreadable is the finding of every outbox before the script's first grant.
 const idOutboxUnreadable problem.ID = "lost-slot-outbox-unreadable"
 
-// addUnreadable says that a recovery would be refused. If the role may select, row-level security is the reason.
-func (c *outboxes) addUnreadable(rel *replication.Relation, role, grantee string, maySelect bool) {
+// addUnreadable says that a recovery would be refused. remedy is the SQL that lets the role read all rows.
+func (c *outboxes) addUnreadable(rel *replication.Relation, role, remedy string) {
 	if c.o.Polling {
 		return
-	}
-	remedy := fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s",
-		quoting.SQLName(rel.Schema), quoting.SQLName(grantee), quoting.SQLName(rel.Schema, rel.Name))
-	if maySelect {
-		remedy = "ALTER ROLE " + quoting.SQLName(role) + " BYPASSRLS"
 	}
 	name := rel.Schema + "." + rel.Name
 	c.addOutboxRisk(name, lostSlotRisk{

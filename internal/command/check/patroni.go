@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -11,7 +12,7 @@ import (
 // or in older releases "Patroni". Its configuration is not in PostgreSQL, so the warning cannot end.
 func (d *database) checkPatroni(ctx context.Context) error {
 	var managed bool
-	err := d.conn.QueryRow(ctx,
+	err := postgres.QueryRow(ctx, d.conn,
 		`SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_activity WHERE application_name ~ '^Patroni( |$)')`).Scan(&managed)
 	if err != nil {
 		return fmt.Errorf("look for Patroni: %w", err)

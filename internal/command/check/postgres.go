@@ -30,13 +30,13 @@ type database struct {
 	rowSizes map[uint32]int // bytes of the largest sampled row, by table
 }
 
+// check leaves d.conn open.
 func (d *database) check(ctx context.Context, store *kafka.Store) {
 	var err error
 	if d.conn, err = d.o.Source(ctx); d.failed(problem.WithID("postgres-unreachable", err)) {
 		return
 	}
-	defer func() { _ = d.conn.Close(ctx) }() // nothing was written
-	if d.failed(postgres.Set(ctx, d.conn, postgres.Settings{"statement_timeout": "30s", "lock_timeout": "5s"})) {
+	if d.failed(limitStatements(ctx, d.conn)) {
 		return
 	}
 	d.facts, err = d.o.Start.Facts(ctx, d.conn, store)
@@ -74,6 +74,7 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		d.failed(d.checkPatroni(ctx))
 	}
 	d.area = areaTables
+	postgres.ReadTogether(d.conn, nil) // until the connection ends: the checks share what they read about tables
 	d.checkTables(ctx)
 	d.failed(d.checkSenders(ctx))
 	d.failed(d.checkNewTables(ctx))
@@ -92,6 +93,10 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	if d.summary, err = d.summarize(ctx); !d.failed(err) {
 		d.summary.Columns = columns
 	}
+}
+
+func limitStatements(ctx context.Context, conn *replication.Conn) error {
+	return postgres.Set(ctx, conn, postgres.Settings{"statement_timeout": "30s", "lock_timeout": "5s"})
 }
 
 func (d *database) checkPrimary(ctx context.Context) error {
@@ -222,7 +227,7 @@ type serverSettings struct {
 
 func (d *database) readSettings(ctx context.Context) (s serverSettings, _ error) {
 	var roles []string
-	err := d.conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, d.conn, `
 SELECT EXISTS (SELECT FROM pg_catalog.pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary),
        ARRAY(SELECT rolname::text FROM pg_catalog.pg_roles),
        json_object_agg(name, setting) FROM pg_catalog.pg_settings`).Scan(&s.standbys, &roles, &s.values)

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -18,7 +19,7 @@ import (
 // would take with it.
 func (d *database) checkPublicationOwners(ctx context.Context) error {
 	var owners map[string]string
-	err := d.conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, d.conn, `
 SELECT json_object_agg(pubname, pg_catalog.pg_get_userbyid(pubowner)) FROM pg_catalog.pg_publication
  WHERE NOT puballtables
    AND (NOT pg_catalog.pg_has_role(pubowner, 'USAGE') OR pg_catalog.pg_get_userbyid(pubowner) = current_user)`,
@@ -89,7 +90,7 @@ func (d *database) tableOIDs() (oids []uint32) {
 // readOwners returns the roles whose rights the fixes need, as in Finding.owners. A superuser has them all.
 func (d *database) readOwners(ctx context.Context) (string, error) {
 	var owners []string
-	err := d.conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, d.conn, `
 SELECT ARRAY(SELECT DISTINCT r.rolname::text
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
   JOIN pg_catalog.pg_roles r ON r.oid IN (c.relowner, n.nspowner)

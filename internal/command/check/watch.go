@@ -67,6 +67,9 @@ func (w *Watch) Run(ctx context.Context, client *kafka.Client, inUse *kafka.Topi
 			w.runIfDue(ctx, &w.parts[1], "the server", r.checkServer)
 			w.runIfDue(ctx, &w.parts[2], "a lost slot", r.checkLostSlots)
 		}
+		if r.conn != nil {
+			_ = r.conn.Close(ctx) // nothing was written
+		}
 	}
 }
 
@@ -120,6 +123,14 @@ type watchRound struct {
 	client *kafka.Client
 	inUse  *kafka.Topics
 	stored *checkpoint.Checkpoint // nil until it is read
+	conn   *replication.Conn      // nil until it is needed
+}
+
+func (r *watchRound) connect(ctx context.Context) (_ *replication.Conn, err error) {
+	if r.conn == nil || r.conn.IsClosed() {
+		r.conn, err = r.o.Source(ctx)
+	}
+	return r.conn, err
 }
 
 func (r *watchRound) checkpoint(ctx context.Context) (checkpoint.Checkpoint, error) {
@@ -138,10 +149,9 @@ func (r *watchRound) checkpoint(ctx context.Context) (checkpoint.Checkpoint, err
 
 func (r *watchRound) checkServer(ctx context.Context) (_ Report, err error) {
 	d := &database{o: r.o}
-	if d.conn, err = r.o.Source(ctx); err != nil {
+	if d.conn, err = r.connect(ctx); err != nil {
 		return nil, err
 	}
-	defer func() { _ = d.conn.Close(ctx) }() // nothing was written
 	if d.facts.Database, err = replication.ReadDatabase(ctx, d.conn); err != nil {
 		return nil, err
 	}
@@ -172,7 +182,9 @@ func (r *watchRound) checkLostSlots(ctx context.Context) (Report, error) {
 	}
 	c := &outboxes{o: r.o, stored: cp, topics: kafka.NewTopics(r.client), onlyLostSlot: true}
 	if len(oids) > 0 {
-		err = c.check(ctx, oids)
+		if c.conn, err = r.connect(ctx); err == nil {
+			err = c.check(ctx, oids)
+		}
 	}
 	return append(c.found, checkMessages(r.o)...), err
 }

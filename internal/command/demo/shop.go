@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
@@ -220,7 +219,7 @@ func (s *Shop) cancel(ctx context.Context) error {
 	o := s.orders[i]
 	o.seq++
 	err := s.inTx(ctx, func(t *txn) error {
-		rows := catalogsql.Query(ctx, t, `DELETE FROM order_items WHERE order_id = $1 RETURNING id`, o.id)
+		rows, _ := t.Query(ctx, `DELETE FROM order_items WHERE order_id = $1 RETURNING id`, o.id) // rows has the error
 		items, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 		if err != nil {
 			return fmt.Errorf("delete items: %w", err)

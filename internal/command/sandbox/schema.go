@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/postgres"
 )
 
 // schema lists the application's tables, in a stable order.
@@ -37,7 +37,7 @@ SELECT d.oid || '/' || c.oid, n.nspname || '.' || c.relname,
 
 func (s *servers) readSchema(ctx context.Context) (tables schema, err error) {
 	err = s.withDatabase(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		tables, err = pgx.CollectRows(catalogsql.Query(ctx, conn, schemaSQL), pgx.RowToStructByPos[table])
+		tables, err = pgx.CollectRows(postgres.Query(ctx, conn, schemaSQL), pgx.RowToStructByPos[table])
 		return err
 	})
 	if err != nil {

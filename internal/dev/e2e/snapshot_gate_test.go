@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"fmt"
@@ -40,9 +41,13 @@ type pgGate struct {
 	statements []string // all that were seen
 	sought     []byte   // see countAnswers
 	found      int
+	traffic    traffic
 	conns      map[*gateConn]struct{}
 	closed     bool
 }
+
+// traffic counts what has passed a gate. The round trips do not include those of a login.
+type traffic struct{ connections, roundTrips int }
 
 // gateConn is one connection through a gate.
 type gateConn struct {
@@ -149,6 +154,12 @@ func (g *pgGate) countBeside(sql, other string) (n int) {
 	return n
 }
 
+func (g *pgGate) counted() traffic {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.traffic
+}
+
 // cut ends every connection.
 func (g *pgGate) cut() {
 	g.mu.Lock()
@@ -224,6 +235,7 @@ func (g *pgGate) requests(c *gateConn) error {
 		if code != ssl && code != gss {
 			g.mu.Lock()
 			c.replication = bytes.Contains(body, []byte("replication\x00"))
+			g.traffic.connections++
 			g.mu.Unlock()
 		}
 		if _, err := c.server.Write(raw); err != nil {
@@ -233,19 +245,31 @@ func (g *pgGate) requests(c *gateConn) error {
 			break
 		}
 	}
-	for {
-		body, raw, err := readMessage(c.client, true)
+	// The rule sees a prepared statement once for each run: the first time when it is parsed, and later when it is bound.
+	prepared, unbound := map[string]string{}, map[string]bool{}
+	for client := bufio.NewReaderSize(c.client, 1<<16); ; {
+		body, raw, err := readMessage(client, true)
 		if err != nil {
 			return err
+		}
+		if asks := raw[0] == 'Q' || raw[0] == 'S'; asks && client.Buffered() == 0 { // the end of what was sent together
+			g.mu.Lock()
+			g.traffic.roundTrips++
+			g.mu.Unlock()
 		}
 		switch raw[0] {
 		case 'Q':
 			g.applyRule(c, string(bytes.TrimRight(body, "\x00")))
 		case 'P': // name, query, types
-			if _, query, ok := bytes.Cut(body, []byte{0}); ok {
-				query, _, _ = bytes.Cut(query, []byte{0})
-				g.applyRule(c, string(query))
+			fields := strings.SplitN(string(body), "\x00", 3)
+			prepared[fields[0]], unbound[fields[0]] = fields[1], true
+			g.applyRule(c, fields[1])
+		case 'B': // portal, name, arguments
+			name := strings.SplitN(string(body), "\x00", 3)[1]
+			if !unbound[name] {
+				g.applyRule(c, prepared[name])
 			}
+			delete(unbound, name)
 		}
 		if _, err := c.server.Write(raw); err != nil {
 			return err

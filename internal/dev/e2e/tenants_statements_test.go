@@ -21,7 +21,8 @@ var anyNumbers = regexp.MustCompile(`\d[\d,]*`)
 func countStatements(log string) map[string]int {
 	counts := map[string]int{}
 	for _, match := range loggedStatement.FindAllStringSubmatch(log, -1) {
-		if !strings.Contains(match[1], `"outbox"`) {
+		precedesAnother := strings.Contains(match[1], "plan_cache_mode") // which is counted itself
+		if !strings.Contains(match[1], `"outbox"`) && !precedesAnother {
 			counts[anyNumbers.ReplaceAllString(match[1], "0")]++
 		}
 	}

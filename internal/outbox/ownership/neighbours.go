@@ -6,9 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/lineage"
 )
@@ -55,12 +53,20 @@ UNION SELECT substr(slot_name, 10), 0, 0 FROM pg_catalog.pg_replication_slots
 // Neighbours returns the connectors of the database by name, including the caller. Names that derive from theirs, as
 // that of an anchor slot, are listed too. They have no outboxes.
 func Neighbours(ctx context.Context, conn *replication.Conn) (map[string]Neighbour, replication.Claims, error) {
-	claims, err := replication.ReadClaims(ctx, conn, replication.Owner{})
+	var claims replication.Claims
+	var results []postgres.Result
+	err := postgres.Together(ctx, conn, func() (err error) {
+		claims, err = replication.ReadClaims(ctx, conn, replication.Owner{})
+		return err
+	}, func() error {
+		results = postgres.QueryEach(ctx, conn, publishedOutboxesSQL, namesSQL)
+		return nil // the results have the errors
+	})
 	if err != nil {
 		return nil, claims, err
 	}
 	var published map[string][]string
-	if err := conn.QueryRow(ctx, publishedOutboxesSQL).Scan(&published); err != nil {
+	if err := results[0].Scan(&published); err != nil {
 		return nil, claims, fmt.Errorf("list the outboxes of other connectors: %w", err)
 	}
 	all := map[string]Neighbour{}
@@ -71,11 +77,10 @@ func Neighbours(ctx context.Context, conn *replication.Conn) (map[string]Neighbo
 	}
 	var name string
 	var keys [2]uint32
-	_, err = pgx.ForEachRow(catalogsql.Query(ctx, conn, namesSQL), []any{&name, &keys[0], &keys[1]}, func() error {
+	err = results[1].ForEach([]any{&name, &keys[0], &keys[1]}, func() {
 		n := all[name]
 		n.locks = append(n.locks, keys)
 		all[name] = n
-		return nil
 	})
 	if err != nil {
 		return nil, claims, fmt.Errorf("list the sessions of other connectors: %w", err)
@@ -111,14 +116,17 @@ func (n Neighbour) withPublication(claim replication.Claim, outboxes []string) N
 func (s *Sender) Record(ctx context.Context, conn *replication.Conn) error {
 	publication := s.spec.ManagedNames()[1]
 	var old *string
-	err := conn.QueryRow(ctx, `SELECT min(pg_catalog.obj_description(oid, 'pg_publication')) FROM pg_catalog.pg_publication
+	var all map[string]Neighbour
+	err := postgres.Together(ctx, conn, func() error {
+		return postgres.QueryRow(ctx, conn, `
+SELECT min(pg_catalog.obj_description(oid, 'pg_publication')) FROM pg_catalog.pg_publication
  WHERE pubname = $1 AND pg_catalog.pg_has_role(pubowner, 'USAGE') AND NOT pg_catalog.pg_is_in_recovery()`,
-		publication).Scan(&old)
-	if err != nil || old == nil {
+			publication).Scan(&old)
+	}, func() (err error) {
+		all, _, err = Neighbours(ctx, conn)
 		return err
-	}
-	all, _, err := Neighbours(ctx, conn)
-	if err != nil {
+	})
+	if err != nil || old == nil {
 		return err
 	}
 	comment, err := lineage.ReplaceRouteNote(*old, s.toRecord(all))

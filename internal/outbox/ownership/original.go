@@ -46,7 +46,7 @@ func (s *Sender) VerifyOriginal(
 	defer cancel()
 	found, searchErr := s.findSenders(limited, cl)
 	for _, sent := range found { // also those from before a timeout
-		if f.Database, err = replication.ReadDatabase(ctx, conn); err != nil { // its WAL end must follow the search
+		if f.Database.WALEnd, err = replication.ReadWALEnd(ctx, conn); err != nil { // it must follow the search
 			return err
 		}
 		if err := s.judgeSender(ctx, cl, f, sent); err != nil {

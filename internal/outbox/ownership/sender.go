@@ -57,11 +57,16 @@ func NewSender(
 		return nil, connector.OnKafka(fmt.Errorf("read the id of the Kafka cluster: %w", err))
 	}
 	s.routes = routesOf(spec.Router, brokers.Cluster)
-	all, claims, err := Neighbours(ctx, conn)
-	if err != nil {
-		return nil, err
-	}
-	db, err := replication.ReadDatabase(ctx, conn)
+	var all map[string]Neighbour
+	var claims replication.Claims
+	var db replication.Database
+	err = postgres.Together(ctx, conn, func() (err error) {
+		all, claims, err = Neighbours(ctx, conn)
+		return err
+	}, func() (err error) {
+		db, err = replication.ReadDatabase(ctx, conn)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -91,13 +96,18 @@ func (s *Sender) Begin(ctx context.Context, conn *replication.Conn, stored check
 	if err := s.Verify(ctx, conn, stored); err != nil || postgres.Pooled(conn) {
 		return err
 	}
+	var steps []func() error
 	for _, r := range s.routes {
-		keys := r.lock(s.polls)
-		if _, err := conn.Exec(ctx, "SELECT pg_catalog.pg_try_advisory_lock_shared($1, $2)", keys[0], keys[1]); err != nil {
-			return fmt.Errorf("announce outbox %s: %w", r.Outbox, err)
-		}
+		steps = append(steps, func() error {
+			keys := r.lock(s.polls)
+			locked := postgres.QueryRow(ctx, conn, "SELECT pg_catalog.pg_try_advisory_lock_shared($1, $2)", keys[0], keys[1])
+			if err := locked.Scan(nil); err != nil {
+				return fmt.Errorf("announce outbox %s: %w", r.Outbox, err)
+			}
+			return nil
+		})
 	}
-	return s.Verify(ctx, conn, stored)
+	return postgres.Together(ctx, conn, append(steps, func() error { return s.Verify(ctx, conn, stored) })...)
 }
 
 // Verify refuses to begin an outbox that another connector sends to the same topics. An outbox that has begun according

@@ -108,8 +108,8 @@ func (c *Comparison) readRows(ctx context.Context, letters undelivered.Letters) 
 			return err
 		}
 	}
-	db, err := replication.ReadDatabase(ctx, wal.Conn)
-	wal.DB.WALEnd = db.WALEnd
+	end, err := replication.ReadWALEnd(ctx, wal.Conn)
+	wal.DB.WALEnd = end
 	return err
 }
 

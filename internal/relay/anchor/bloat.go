@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -30,7 +31,7 @@ SELECT sum(dead)::int8, coalesce(sum(dead) FILTER (
 
 // ReadBloat measures the bloat. slot is the connector's slot, and since is the time of the anchor slot's position.
 func ReadBloat(ctx context.Context, conn *replication.Conn, slot string, since time.Time) (b Bloat, err error) {
-	if err = conn.QueryRow(ctx, bloatSQL, slot, replication.AnchorName(slot), since).Scan(&b.Dead, &b.Held); err != nil {
+	if err = postgres.QueryRow(ctx, conn, bloatSQL, slot, replication.AnchorName(slot), since).Scan(&b.Dead, &b.Held); err != nil {
 		return Bloat{}, fmt.Errorf("count the dead rows of the system catalogs: %w", err)
 	}
 	return b, nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -24,7 +25,7 @@ type FailoverSlots string
 // extension's version, which exists only while it is loaded.
 func ReadFailoverSlots(ctx context.Context, conn *replication.Conn) (FailoverSlots, error) {
 	var list string
-	err := conn.QueryRow(ctx, `SELECT coalesce((SELECT pg_catalog.current_setting($1, true)
+	err := postgres.QueryRow(ctx, conn, `SELECT coalesce((SELECT pg_catalog.current_setting($1, true)
  WHERE pg_catalog.current_setting('pg_failover_slots.version', true) <> ''), '')`, FailoverSlotsSetting).Scan(&list)
 	if err != nil {
 		return "", fmt.Errorf("look for pg_failover_slots: %w", err)

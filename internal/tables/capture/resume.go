@@ -18,11 +18,13 @@ import (
 type RequestLoader func(ctx context.Context, from int64) (snapshot.RequestBatch, error)
 
 // Resume compares the checkpoint with the catalog and schedules all reads that are due. It returns the CatalogWatcher
-// that continues from this state.
-func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load RequestLoader) (*CatalogWatcher, error) {
+// that continues from this state, and is best given the same conn.
+func (g *Coordinator) Resume(
+	ctx context.Context, conn *replication.Conn, cp checkpoint.Checkpoint, load RequestLoader,
+) (*CatalogWatcher, error) {
 	p, now := g.o.Planner, time.Now()
 	g.repairs.Step(now)
-	db := p.catalog(p.Conn)
+	db := p.catalog(conn)
 	tables, err := db.Published(ctx, p.Subscribed)
 	if err != nil {
 		return nil, err

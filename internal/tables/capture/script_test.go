@@ -360,7 +360,7 @@ func (s *script) startSession() {
 		},
 	})
 	s.check(err)
-	s.watcher, err = s.tables.Resume(s.t.Context(), cp, func(_ context.Context, from int64) (snapshot.RequestBatch, error) {
+	s.watcher, err = s.tables.Resume(s.t.Context(), nil, cp, func(_ context.Context, from int64) (snapshot.RequestBatch, error) {
 		return s.requests.from(from), nil
 	})
 	s.check(err)

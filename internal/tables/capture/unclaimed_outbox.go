@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/survey"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -48,7 +49,7 @@ func (u unclaimedOutboxes) holdIfEmpty(ctx context.Context, oid uint32) error {
 	defer cancel()
 	var publication, schema, name string
 	var readable bool
-	err := u.planner.Conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, u.planner.Conn, `
 SELECT p.pubname::text, n.nspname::text, c.relname::text, pg_catalog.has_table_privilege(c.oid, 'SELECT')
        AND pg_catalog.has_schema_privilege(n.oid, 'USAGE') AND NOT pg_catalog.row_security_active(c.oid)
   FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid

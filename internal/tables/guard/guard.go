@@ -32,6 +32,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -73,6 +74,9 @@ func (g Guard) Name() string {
 // trigger.
 type trigger struct{ name, event, volatility, body string }
 
+// source is the body as it is installed. Wrapping takes milliseconds, so it is left to those who need the text.
+func (t trigger) source() string { return wording.WrapSQL(t.body) }
+
 func (t trigger) function() string { return quoting.SQLName(schema, t.name) + "()" }
 
 // triggers returns those that the configuration needs.
@@ -108,7 +112,7 @@ func (g Guard) allTriggers() []trigger {
 		}
 		return g.Publication + suffix
 	}
-	replace := strings.NewReplacer(
+	fill := strings.NewReplacer(
 		"{publication}", quoting.SQLString(g.Publication),
 		"{dropped}", "'walrelay.dropped_"+id+"'", // each guard empties its own list
 		"{insert publication}", quoting.SQLString(g.Publication+replication.InsertSuffix),
@@ -128,7 +132,6 @@ func (g Guard) allTriggers() []trigger {
 		"{generated columns}", generated,
 		"{rejection}", rejection,
 	).Replace
-	fill := func(template string) string { return wording.WrapSQL(replace(template)) }
 	return []trigger{
 		{g.Publication + "_guard", "ddl_command_end", "VOLATILE", fill(guardTemplate)},
 		{name("_drops"), "sql_drop", "STABLE", fill(dropsTemplate)},
@@ -157,20 +160,20 @@ func (g Guard) Installed(ctx context.Context, conn *replication.Conn) (exists, c
 	current = true
 	needed := g.triggers()
 	for _, t := range g.allTriggers() {
-		var found, same bool
-		err = conn.QueryRow(ctx, `
-SELECT count(e.oid) > 0,
-       bool_or((e.evtenabled = 'A' OR $3) AND f.prosrc = $2 AND pg_catalog.pg_has_role(s.nspowner, f.proowner, 'USAGE'))
-       IS TRUE
+		var found bool
+		var sources []string // of the functions that are in effect
+		err = postgres.QueryRow(ctx, conn, `
+SELECT count(e.oid) > 0, array_agg(f.prosrc) FILTER (
+         WHERE (e.evtenabled = 'A' OR $2) AND pg_catalog.pg_has_role(s.nspowner, f.proowner, 'USAGE'))
   FROM pg_catalog.pg_proc f JOIN pg_catalog.pg_namespace s ON s.oid = f.pronamespace
   LEFT JOIN pg_catalog.pg_event_trigger e ON f.oid = e.evtfoid
- WHERE f.proname = $1::text::name`, t.name, t.body, t.event == "").Scan(&found, &same)
+ WHERE f.proname = $1::text::name`, t.name, t.event == "").Scan(&found, &sources)
 		if err != nil {
 			return false, false, fmt.Errorf("look for event trigger %s: %w", t.name, err)
 		}
 		exists = exists || found
 		if slices.Contains(needed, t) {
-			current = current && same
+			current = current && len(sources) > 0 && slices.Contains(sources, t.source())
 		} else if found && len(g.Outboxes) == 0 { // it would publish an outbox that has moved to another connector
 			current = false
 		}

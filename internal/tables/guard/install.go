@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -45,7 +46,7 @@ ALTER EVENT TRIGGER %[1]s ENABLE ALWAYS;
 CREATE FUNCTION %[1]s RETURNS %[4]s
   LANGUAGE plpgsql %[2]s SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms'
   SET jit = off SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS %[3]s;
-`, t.function(), t.volatility, quoting.SQLBody(t.body), result) + wording.WrapSQL(then)
+`, t.function(), t.volatility, quoting.SQLBody(t.source()), result) + wording.WrapSQL(then)
 	}
 	return quoting.SQLDo(fmt.Sprintf(installBlock, sql, strings.Join(append(more, ""), ";\n")))
 }
@@ -119,7 +120,7 @@ func (g Guard) Describe() string {
 // MissingRoles returns the roles whose rights the owner of the installed guard lacks. Only its owner
 // may alter a table or a publication, and a managed service's administrator is no superuser.
 func (g Guard) MissingRoles(ctx context.Context, conn *replication.Conn, tables []uint32) (roles []string, err error) {
-	err = conn.QueryRow(ctx, `
+	err = postgres.QueryRow(ctx, conn, `
 SELECT ARRAY(
   SELECT pg_catalog.pg_get_userbyid(needed)::text FROM (
     SELECT relowner FROM pg_catalog.pg_class WHERE oid = ANY ($2)

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -32,7 +33,7 @@ type Outbox struct {
 // Publishes reports whether an enabled guard publishes the new tables of an outbox pattern.
 func Publishes(ctx context.Context, conn *replication.Conn, publication, pattern string) (does bool, err error) {
 	name := Guard{Publication: publication, Outboxes: []Outbox{{Table: pattern}}, OnlyOutboxes: true}.Name()
-	err = conn.QueryRow(ctx, `
+	err = postgres.QueryRow(ctx, conn, `
 SELECT EXISTS (SELECT FROM pg_catalog.pg_event_trigger e JOIN pg_catalog.pg_proc f ON f.oid = e.evtfoid
                 WHERE e.evtname = $1::text::name AND e.evtenabled = 'A' AND strpos(f.prosrc, $2) > 0)`,
 		name, quoting.SQLString(PublisherPattern([]string{pattern}, false))).Scan(&does)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -62,7 +63,7 @@ func (d database) Judge(
 func (d database) KeyKept(
 	ctx context.Context, table, former uint32, before checkpoint.CatalogPoll,
 ) (kept bool, err error) {
-	err = d.conn.QueryRow(ctx, `
+	err = postgres.QueryRow(ctx, d.conn, `
 SELECT EXISTS (
   SELECT FROM pg_catalog.pg_constraint k JOIN pg_catalog.pg_class i ON i.oid = k.conindid
    WHERE k.conrelid = $1 AND k.contype = 'p' AND i.relfilenode BETWEEN 1 AND $2 AND k.oid > $2
@@ -78,6 +79,5 @@ SELECT EXISTS (
 
 // WALEnd implements Catalog.
 func (d database) WALEnd(ctx context.Context) (checkpoint.LSN, error) {
-	db, err := replication.ReadDatabase(ctx, d.conn)
-	return db.WALEnd, err
+	return replication.ReadWALEnd(ctx, d.conn)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -47,7 +48,7 @@ func (d database) Trees(
 // it is restarted, so each start since the last comparison may hide one.
 func (d database) doubtReplayed(ctx context.Context, trees []replication.PartitionTree) error {
 	var replayed []uint32
-	err := d.conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, d.conn, `
 SELECT array_agg(i.inhrelid ORDER BY i.inhrelid)
   FROM pg_catalog.pg_inherits i JOIN pg_catalog.pg_attribute a ON a.attrelid = i.inhrelid AND a.attname = 'tableoid'
  WHERE a.cmin = '0' AND pg_catalog.pg_postmaster_start_time() > $1::timestamptz`, d.compared).Scan(&replayed)
@@ -86,6 +87,5 @@ func (d database) NewFile(ctx context.Context, part uint32) (replication.NewFile
 
 // WALEnd implements Catalog.
 func (d database) WALEnd(ctx context.Context) (checkpoint.LSN, error) {
-	db, err := replication.ReadDatabase(ctx, d.conn)
-	return db.WALEnd, err
+	return replication.ReadWALEnd(ctx, d.conn)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -99,7 +100,7 @@ func (s *Surveyor) isAwaited(v *Result, t replication.Table, publication string)
 
 // isOutOfReach reports whether the role cannot name a table in ALTER PUBLICATION, as after SET SCHEMA archive.
 func isOutOfReach(ctx context.Context, conn *replication.Conn, t replication.Table) (is bool, err error) {
-	err = conn.QueryRow(ctx, `
+	err = postgres.QueryRow(ctx, conn, `
 SELECT EXISTS (SELECT FROM pg_catalog.pg_class
                 WHERE oid = $1 AND NOT pg_catalog.has_schema_privilege(relnamespace, 'USAGE'))`, t.OID).Scan(&is)
 	if err != nil {

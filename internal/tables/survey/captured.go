@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -105,7 +106,7 @@ func (s *Surveyor) publishedFilter(ctx context.Context, v *Result, t replication
 	if replication.ServerMajor(v.in.Conn.PgConn()) < 15 {
 		return "", nil
 	}
-	err = v.in.Conn.QueryRow(ctx, `SELECT pg_catalog.pg_get_expr(r.prqual, r.prrelid)
+	err = postgres.QueryRow(ctx, v.in.Conn, `SELECT pg_catalog.pg_get_expr(r.prqual, r.prrelid)
   FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid
  WHERE p.pubname = $1 AND r.prrelid = $2 AND r.prqual IS NOT NULL`, s.publicationOf(t), t.OID).Scan(&filter)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {

@@ -80,13 +80,9 @@ var relationWords = map[replication.RelationKind]string{
 }
 
 // checkOwner finds tables that the role may not add to a publication.
-func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside, err error) {
+func (s *Surveyor) checkOwner(_ context.Context, v *Result) (found []SetAside, err error) {
 	o := &s.o.Publications
 	role := v.in.Role
-	foreign, err := foreignPublications(ctx, v.in)
-	if err != nil {
-		return nil, err
-	}
 	for _, t := range v.Selected {
 		publication := s.publicationOf(t)
 		// Either publication sends an outbox's events.
@@ -99,7 +95,7 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 			continue
 		}
 		hasRun := v.in.Streaming || !v.in.Checkpoint.IsZero()
-		if slices.Contains(foreign, publication) && hasRun {
+		if slices.Contains(v.foreignPublications, publication) && hasRun {
 			found = append(found, SetAside{
 				oid: t.OID, Table: t.String(),
 				Reason: fmt.Sprintf("role %s may not add it to publication %s, which another role owns",

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -61,13 +62,13 @@ func (s *Surveyor) compressionWarnings(ctx context.Context, v *Result) (warnings
 		return nil, nil
 	}
 	var installed bool
-	if err := v.in.Conn.QueryRow(ctx, "SELECT "+catalogsql.HasTimescale).Scan(&installed); err != nil {
+	if err := postgres.QueryRow(ctx, v.in.Conn, "SELECT "+catalogsql.HasTimescale).Scan(&installed); err != nil {
 		return nil, fmt.Errorf("list extensions: %w", err)
 	}
 	if !installed {
 		return nil, nil
 	}
-	rows := catalogsql.Query(ctx, v.in.Conn, `SELECT DISTINCT hypertable_schema || '.' || hypertable_name
+	rows := postgres.Query(ctx, v.in.Conn, `SELECT DISTINCT hypertable_schema || '.' || hypertable_name
   FROM `+catalogsql.CompressedChunks+` AND chunk_schema || '.' || chunk_name = ANY ($1) ORDER BY 1`, children)
 	hypertables, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {

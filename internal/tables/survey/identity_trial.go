@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -48,7 +49,7 @@ func ReadIdentityTrial(ctx context.Context, conn *replication.Conn, tables []uin
 	if len(tables) == 0 || replication.ServerMajor(conn.PgConn()) < 15 { // it has no such rules
 		return nil, nil
 	}
-	demands, err := pgx.CollectRows(catalogsql.Query(ctx, conn, demandsSQL, tables, joins), pgx.RowToStructByPos[demand])
+	demands, err := pgx.CollectRows(postgres.Query(ctx, conn, demandsSQL, tables, joins), pgx.RowToStructByPos[demand])
 	if err != nil {
 		return nil, fmt.Errorf("read what publications require of replica identities: %w", err)
 	}

@@ -15,12 +15,8 @@ import (
 // checkKeySent finds tables whose record key has a column that the stream does not send. Their updates and deletes
 // would not identify a row. Under REPLICA IDENTITY FULL such a primary key is ignored, and the table is keyless.
 func (s *Surveyor) checkKeySent(ctx context.Context, v *Result) (found []SetAside, err error) {
-	generated, err := replication.GeneratedIdentities(ctx, v.in.Conn)
-	if err != nil {
-		return nil, err
-	}
 	tables := tablesWith(v.Selected, func(t replication.Table) bool {
-		mayBeUnsent := slices.Contains(generated, t.OID) || len(glob.Value(s.o.Router.Keys, t.String())) > 0
+		mayBeUnsent := slices.Contains(v.generatedKeys, t.OID) || len(glob.Value(s.o.Router.Keys, t.String())) > 0
 		return !s.isOutbox(t) && mayBeUnsent
 	})
 	if len(tables) == 0 {

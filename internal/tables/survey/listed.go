@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -23,18 +24,15 @@ func (v *Result) readListings(ctx context.Context, publication string) error {
 	if replication.ServerMajor(v.in.Conn.PgConn()) < 15 {
 		columnList = "false"
 	}
-	rows, err := v.in.Conn.Query(ctx, `SELECT r.prrelid, p.pubname, r.oid, r.xmin, `+columnList+`
+	rows := postgres.Query(ctx, v.in.Conn, `SELECT r.prrelid, p.pubname, r.oid, r.xmin, `+columnList+`
   FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid
  WHERE p.pubname IN ($1, $2)`,
 		publication, publication+replication.InsertSuffix)
-	if err != nil {
-		return fmt.Errorf("list the published tables: %w", err)
-	}
 	v.listed, v.hasColumnList, v.listingRows = map[uint32]bool{}, map[listing]bool{}, map[listing]listingRow{}
 	var l listing
 	var row listingRow
 	var hasColumnList bool
-	_, err = pgx.ForEachRow(rows, []any{&l.table, &l.publication, &row.oid, &row.xmin, &hasColumnList}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&l.table, &l.publication, &row.oid, &row.xmin, &hasColumnList}, func() error {
 		v.listed[l.table], v.hasColumnList[l], v.listingRows[l] = true, hasColumnList, row
 		return nil
 	})

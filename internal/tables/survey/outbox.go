@@ -69,8 +69,10 @@ func (s *Surveyor) verifyOutboxes(
 			}
 			marked, err := outbox.ReadTable(ctx, v.in.Conn, trial, rel, s.o.After.Of(t.String()))
 			if err == nil {
-				err = errors.Join(s.verifyMark(ctx, v, marked), s.verifyMoves(ctx, v, trial, rel, t, marked),
-					s.warnOfWriters(ctx, v, trial, rel, marked))
+				err = errors.Join(postgres.EachTogether(ctx, v.in.Conn,
+					func() error { return s.verifyMark(ctx, v, marked) },
+					func() error { return s.verifyMoves(ctx, v, trial, rel, t, marked) },
+					func() error { return s.warnOfWriters(ctx, v, trial, rel, marked) })...)
 			}
 			numbered = appendIfNumbered(numbered, rel, marked.EventID, trial.OutboxEntry(rel))
 			if marked.KeyWarning != "" {

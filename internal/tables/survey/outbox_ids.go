@@ -99,7 +99,7 @@ func idWarnings(ctx context.Context, v *Result, all []numberedOutbox) (warnings 
 			oids, ids, tables = append(oids, o.rel.OID), append(ids, o.id), append(tables, o.rel.Schema+"."+o.rel.Name)
 		}
 		var shared bool
-		if err := v.in.Conn.QueryRow(ctx, sharesSequenceSQL, oids, ids).Scan(&shared); err != nil {
+		if err := postgres.QueryRow(ctx, v.in.Conn, sharesSequenceSQL, oids, ids).Scan(&shared); err != nil {
 			return nil, fmt.Errorf("read the defaults of event ids: %w", err)
 		}
 		if !shared {

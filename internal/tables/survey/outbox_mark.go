@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -71,11 +72,14 @@ func (s *Surveyor) warnOfWriters(
 	if err != nil {
 		return err
 	}
-	upserts, err := t.UpsertWarnings(ctx, v.in.Conn, uses)
-	if err != nil {
+	var upserts, subscriptions []problem.Problem
+	err = postgres.Together(ctx, v.in.Conn, func() (err error) {
+		upserts, err = t.UpsertWarnings(ctx, v.in.Conn, uses)
 		return err
-	}
-	subscriptions, err := t.SubscriptionWarnings(ctx, v.in.Conn)
+	}, func() (err error) {
+		subscriptions, err = t.SubscriptionWarnings(ctx, v.in.Conn)
+		return err
+	})
 	s.markWarnings = slices.Concat(s.markWarnings, upserts, subscriptions)
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
@@ -25,7 +26,7 @@ type Preview struct {
 	Identities  []IdentityChange // what source.replica-identity has yet to change
 	// FullEverywhere means that source.replica-identity has "*.*": full.
 	FullEverywhere bool
-	Trial          IdentityTrial // for the Tables that are not outboxes
+	Trial          IdentityTrial // for the Tables that have or may need REPLICA IDENTITY FULL, except outboxes
 
 	Columns lookup.Columns // source.columns, under the current names
 	// Started is what a first start would store about the protection of these tables.
@@ -93,9 +94,13 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 		}
 	}
 	p.Unreadable = s.unreadable(v)
-	isCopy := func(t replication.Table) bool { return !s.isOutbox(t) }
+	mayBeFull := func(t replication.Table) bool {
+		_, compares := glob.Lookup(s.o.Router.SkipUnchanged, t.String())
+		wantsFull := t.Identity == replication.IdentityFull || compares || FeedsWarehouse(s.o.Router)
+		return wantsFull && !s.isOutbox(t)
+	}
 	var err error
-	if p.Trial, err = s.readTrial(ctx, v, oidsOf(tablesWith(p.Tables, isCopy))); err != nil {
+	if p.Trial, err = s.readTrial(ctx, v, oidsOf(tablesWith(p.Tables, mayBeFull))); err != nil {
 		return p, err
 	}
 	if p.Keyless, err = s.keyless(ctx, v); err != nil {

@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/guard"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -16,21 +15,32 @@ import (
 type rights struct {
 	owned, readable bool
 	secured         bool // row-level security hides rows
-	delegated       bool // the publisher function of package guard accepts the table
 }
 
 // rightsSQL names the role, because a migration is tried as another one.
-func rightsSQL() string {
-	return `
-WITH r AS (SELECT * FROM pg_catalog.pg_roles WHERE rolname = coalesce(nullif($2, ''), current_user)),
-     f AS MATERIALIZED (` + guard.PublisherInstalledSQL("$3", "(SELECT rolname FROM r)") + `)
+var rightsSQL = `
 SELECT c.oid, pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE'),
        ` + catalogsql.MaySelect("r.oid") + `,
        c.relrowsecurity AND NOT (r.rolsuper OR r.rolbypassrls)
-         AND (c.relforcerowsecurity OR NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE')),
-       EXISTS (SELECT FROM f WHERE pg_catalog.pg_has_role(f.owner, c.relowner, 'USAGE')
-                               AND ` + guard.PublisherAcceptsSQL("f.pattern") + `)
-  FROM r, pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = ANY ($1)`
+         AND (c.relforcerowsecurity OR NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE'))
+  FROM pg_catalog.pg_roles r, pg_catalog.pg_class c
+ WHERE r.rolname = coalesce(nullif($2, ''), current_user) AND c.oid = ANY ($1)`
+
+// readDelegated returns those of the tables that the publisher function of package guard accepts from the role.
+func readDelegated(ctx context.Context, in Input, publication string, tables []uint32) (accepted []uint32, err error) {
+	if len(tables) == 0 {
+		return nil, nil
+	}
+	err = postgres.QueryRow(ctx, in.Conn, `
+WITH f AS MATERIALIZED (`+guard.PublisherInstalledSQL("$3", "coalesce(nullif($2, ''), current_user)")+`)
+SELECT array_agg(c.oid) FROM pg_catalog.pg_class c
+ WHERE c.oid = ANY ($1) AND EXISTS (SELECT FROM f WHERE pg_catalog.pg_has_role(f.owner, c.relowner, 'USAGE')
+                                                    AND `+guard.PublisherAcceptsSQL("f.pattern")+`)`,
+		tables, in.Role, publication).Scan(&accepted)
+	if err != nil {
+		return nil, fmt.Errorf("read which tables function %s accepts: %w", guard.PublisherName(publication), err)
+	}
+	return accepted, nil
 }
 
 // readRights fills in v.rights for the tables that must be published or read, and corrects their Owned and Publisher.
@@ -48,26 +58,35 @@ func (s *Surveyor) readRights(ctx context.Context, v *Result) error {
 		return nil
 	}
 	publication := s.o.Publications.Publication
-	rows, _ := v.in.Conn.Query(ctx, rightsSQL(), oids, v.in.Role, publication) // ForEachRow returns the error
 	var oid uint32
 	var r rights
 	v.rights = map[uint32]rights{}
-	_, err := pgx.ForEachRow(rows, []any{&oid, &r.owned, &r.readable, &r.secured, &r.delegated}, func() error {
-		v.rights[oid] = r
-		return nil
-	})
+	err := postgres.QueryRow(ctx, v.in.Conn, rightsSQL, oids, v.in.Role).
+		ForEach([]any{&oid, &r.owned, &r.readable, &r.secured}, func() { v.rights[oid] = r })
 	if err != nil {
 		return fmt.Errorf("read privileges on tables: %w", err)
+	}
+	var foreign []uint32
+	for _, t := range v.Selected {
+		r, found := v.rights[t.OID]
+		// An outbox may need more rights than the function grants, and the lack of them stops the connector.
+		isNewOutbox := s.isOutbox(t) && !v.listed[t.OID]
+		if found && !r.owned && unpublished(t) && !isNewOutbox && s.filterOf(t) == "" {
+			foreign = append(foreign, t.OID)
+		}
+	}
+	delegated, err := readDelegated(ctx, v.in, publication, foreign)
+	if err != nil {
+		return err
+	}
+	publishers := map[uint32]string{}
+	for _, oid := range delegated {
+		publishers[oid] = guard.PublisherName(publication)
 	}
 	for _, tables := range [][]replication.Table{v.all, v.Selected} {
 		for i, t := range tables {
 			if r, found := v.rights[t.OID]; found {
-				tables[i].Owned = r.owned
-				// An outbox may need more rights than the function grants, and the lack of them stops the connector.
-				isNewOutbox := s.isOutbox(t) && !v.listed[t.OID]
-				if r.delegated && !r.owned && unpublished(t) && !isNewOutbox && s.filterOf(t) == "" {
-					tables[i].Publisher = guard.PublisherName(publication)
-				}
+				tables[i].Owned, tables[i].Publisher = r.owned, publishers[t.OID]
 			}
 		}
 	}
@@ -76,7 +95,7 @@ func (s *Surveyor) readRights(ctx context.Context, v *Result) error {
 
 // foreignPublications lists the publications that the role may not alter.
 func foreignPublications(ctx context.Context, in Input) (names []string, err error) {
-	err = in.Conn.QueryRow(ctx, `SELECT ARRAY(SELECT pubname::text FROM pg_catalog.pg_publication
+	err = postgres.QueryRow(ctx, in.Conn, `SELECT ARRAY(SELECT pubname::text FROM pg_catalog.pg_publication
  WHERE NOT pg_catalog.pg_has_role(coalesce(nullif($1, ''), current_user), pubowner, 'USAGE'))`, in.Role).Scan(&names)
 	if err != nil {
 		return nil, fmt.Errorf("read the roles that own publications: %w", err)

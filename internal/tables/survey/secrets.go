@@ -47,13 +47,22 @@ func readStoredSecrets(ctx context.Context, conn *replication.Conn, oids []uint3
 	if err != nil || len(oids)+len(named) == 0 {
 		return nil, err
 	}
-	columns, err := ReadColumns(ctx, conn, slices.Concat(oids, named))
-	if err != nil || len(named) == 0 {
-		return columns, err
+	if len(named) == 0 {
+		return ReadColumns(ctx, conn, oids)
 	}
-	links, err := postgres.Relist(ctx, conn, pgx.RowToStructByPos[foreignKeyColumn], foreignKeysSQL)
+	var columns map[uint32][]Column
+	var links []foreignKeyColumn
+	err = postgres.Together(ctx, conn, func() (err error) {
+		columns, err = ReadColumns(ctx, conn, slices.Concat(oids, named))
+		return err
+	}, func() (err error) {
+		if links, err = postgres.Relist(ctx, conn, pgx.RowToStructByPos[foreignKeyColumn], foreignKeysSQL); err != nil {
+			return fmt.Errorf("read foreign keys: %w", err)
+		}
+		return nil
+	})
 	if err != nil {
-		return nil, fmt.Errorf("read foreign keys: %w", err)
+		return nil, err
 	}
 	for {
 		unread := followForeignKeys(links, columns)

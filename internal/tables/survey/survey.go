@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/ownership"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/internal/tables/tablestate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -82,6 +83,10 @@ type Result struct {
 	others       []replication.OtherRelation
 	ofExtensions []uint32        // the part of all that addExtensionTables has added
 	listed       map[uint32]bool // see replication.Plan.Listed
+	// generatedKeys holds the tables whose replica identity has a generated column.
+	generatedKeys []uint32
+	// foreignPublications are those that the role may not alter.
+	foreignPublications []string
 	// hasColumnList has an element for each listing.
 	hasColumnList map[listing]bool
 	listingRows   map[listing]listingRow
@@ -212,15 +217,26 @@ func (s *Surveyor) checkTables(ctx context.Context, in Input, partitions []uint3
 }
 
 func (s *Surveyor) readCatalog(ctx context.Context, v *Result, partitions []uint32) (err error) {
-	if !s.o.Existing {
-		if err := v.readListings(ctx, s.o.Publications.Publication); err != nil {
-			return err
+	conn := v.in.Conn
+	err = postgres.Together(ctx, conn, func() error {
+		if s.o.Existing {
+			return nil
 		}
-	}
-	if v.all, err = replication.Tables(ctx, v.in.Conn); err != nil {
+		return v.readListings(ctx, s.o.Publications.Publication)
+	}, func() (err error) {
+		v.all, err = replication.Tables(ctx, conn)
 		return err
-	}
-	if v.others, err = replication.OtherRelations(ctx, v.in.Conn); err != nil {
+	}, func() (err error) {
+		v.others, err = replication.OtherRelations(ctx, conn)
+		return err
+	}, func() (err error) {
+		v.generatedKeys, err = replication.GeneratedIdentities(ctx, conn)
+		return err
+	}, func() (err error) {
+		v.foreignPublications, err = foreignPublications(ctx, v.in)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	if err := s.addExtensionTables(ctx, v); err != nil {

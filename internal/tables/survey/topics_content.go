@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -67,7 +68,7 @@ func (s *Surveyor) contentsOf(tables []replication.Table, hasKey func(oid uint32
 // OmitsLargeValues returns the tables that can have large values, and whose updates then omit the unchanged ones.
 func OmitsLargeValues(ctx context.Context, conn *replication.Conn) (map[uint32]bool, error) {
 	var oids []uint32
-	err := conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, conn, `
 SELECT array_agg(a.oid) FROM pg_catalog.pg_class c,
        LATERAL (SELECT c.oid UNION SELECT pg_catalog.pg_partition_ancestors(c.oid)::oid) a (oid)
  WHERE c.relkind = 'r' AND c.reltoastrelid <> 0 AND c.relreplident <> 'f'`).Scan(&oids)

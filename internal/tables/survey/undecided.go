@@ -45,11 +45,15 @@ type columnReview struct {
 func (s *Surveyor) checkSecrets(ctx context.Context, v *Result) (found []SetAside, err error) {
 	s.followed = s.lineage.Secrets().Followed()
 	tables := s.tablesToReview(v)
-	known, err := s.columnNames(ctx, v, tables) // first, so that the reviews see any secret among them
-	if err != nil {
-		return nil, err
-	}
-	reviews, err := s.columnReviews(ctx, v, tables)
+	var known map[uint32][]string
+	var reviews []columnReview
+	err = postgres.Together(ctx, v.in.Conn, func() (err error) {
+		known, err = s.columnNames(ctx, v, tables) // first, so that the reviews see any secret among them
+		return err
+	}, func() (err error) {
+		reviews, err = s.columnReviews(ctx, v, tables)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

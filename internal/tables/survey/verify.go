@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/lookup"
 )
@@ -30,11 +31,14 @@ func (s *Surveyor) VerifyStart(ctx context.Context, v *Result) error {
 }
 
 func (s *Surveyor) verifyTables(ctx context.Context, v *Result) error {
-	refusals, err := s.verifyColumnEntries(ctx, v)
-	if err != nil {
+	var refusals, outboxes []error
+	err := postgres.Together(ctx, v.in.Conn, func() (err error) {
+		refusals, err = s.verifyColumnEntries(ctx, v)
 		return err
-	}
-	outboxes, err := s.verifyOutboxes(ctx, v, v.Capturable())
+	}, func() (err error) {
+		outboxes, err = s.verifyOutboxes(ctx, v, v.Capturable())
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/lineage"
@@ -110,7 +111,7 @@ func (p *Probe) awaitFlushed(ctx context.Context, lsn checkpoint.LSN) (Backlog, 
 // flushedBefore returns how far the WAL is flushed, but at most lsn.
 func flushedBefore(ctx context.Context, conn *replication.Conn, lsn checkpoint.LSN) (checkpoint.LSN, error) {
 	var flushed string
-	err := conn.QueryRow(ctx, `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery() THEN $1::text::pg_catalog.pg_lsn
+	err := postgres.QueryRow(ctx, conn, `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery() THEN $1::text::pg_catalog.pg_lsn
   ELSE least($1::text::pg_catalog.pg_lsn, `+catalogsql.WALFlushed+`) END)::text`, lsn.String()).Scan(&flushed)
 	if err != nil {
 		return 0, fmt.Errorf("read how far the WAL is flushed: %w", err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -63,7 +64,7 @@ func (c *tablePass) readTruncates(ctx context.Context) error {
 	if c.audit != nil && !c.audit.task.Strict {
 		t.reread = max(c.member.ReadAt, c.member.Since)
 	}
-	if err := c.conn.QueryRow(ctx, namedSQL, c.table.OID).Scan(&t.named); !errors.Is(err, pgx.ErrNoRows) && err != nil {
+	if err := postgres.QueryRow(ctx, c.conn, namedSQL, c.table.OID).Scan(&t.named); !errors.Is(err, pgx.ErrNoRows) && err != nil {
 		return fmt.Errorf("look for truncates of %s: %w", c.table, err)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/router/format"
 )
 
@@ -42,7 +43,7 @@ func (c *tablePass) chooseSpelling(ctx context.Context) error {
 	}
 	found := map[string]string{}
 	var column, typeName string
-	rows, _ := c.conn.Query(ctx, spelledTypesSQL, c.table.OID) // ForEachRow returns the error
+	rows := postgres.Query(ctx, c.conn, spelledTypesSQL, c.table.OID)
 	if _, err := pgx.ForEachRow(rows, []any{&column, &typeName}, func() error {
 		found[column] = typeName
 		return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/kafka/fold"
+	"github.com/walrelay/walrelay/internal/postgres"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -97,7 +98,7 @@ func (v *run) countWorkers(ctx context.Context, tables int) (int, error) {
 		return 1, nil
 	}
 	var free int
-	err := v.conn.QueryRow(ctx, `
+	err := postgres.QueryRow(ctx, v.conn, `
 SELECT least(pg_catalog.current_setting('max_connections')::int - count(a.datid),
              nullif(r.rolconnlimit, -1) - count(*) FILTER (WHERE a.usesysid = r.oid),
              nullif(d.datconnlimit, -1) - count(*) FILTER (WHERE a.datid = d.oid))
