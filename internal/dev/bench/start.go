@@ -39,11 +39,12 @@ func (b *bench) restart(ctx context.Context, s scenario, in installation) error 
 	if err := errors.Join(s.write(ctx), b.kafka.settle(ctx)); err != nil {
 		return err
 	}
+	serverBefore := b.db.cpu()
 	u, err := b.deliver(ctx, in, s.changes)
 	if err == nil {
 		b.record(s.name, in.name, values{
 			seconds: u.wall.Seconds(), peakMiB: mebibytes(u.peakBytes), cpuSeconds: u.cpu.Seconds(),
-			brokerCPU: u.brokerCPU.Seconds(),
+			brokerCPU: u.brokerCPU.Seconds(), databaseCPU: (b.db.cpu() - serverBefore).Seconds(),
 		})
 	}
 	return err
