@@ -41,15 +41,18 @@ type cursor struct {
 	at     int
 }
 
+// Next moves to the next row, and reports whether there is one.
 func (c *cursor) Next() bool {
 	c.at++
 	return c.result.err == nil && c.at < len(c.result.values)
 }
 
+// Scan decodes the current row into dest.
 func (c *cursor) Scan(dest ...any) error {
 	return pgx.ScanRow(c.result.types, c.result.fields, c.RawValues(), dest...)
 }
 
+// Values decodes the current row into the default types of its columns.
 func (c *cursor) Values() ([]any, error) {
 	values, dest := make([]any, len(c.result.fields)), make([]any, len(c.result.fields))
 	for i := range values {
@@ -58,10 +61,23 @@ func (c *cursor) Values() ([]any, error) {
 	return values, c.Scan(dest...)
 }
 
-func (c *cursor) RawValues() [][]byte                          { return c.result.values[c.at] }
+// RawValues returns the current row as text.
+func (c *cursor) RawValues() [][]byte { return c.result.values[c.at] }
+
+// FieldDescriptions describes the columns.
 func (c *cursor) FieldDescriptions() []pgconn.FieldDescription { return c.result.fields }
-func (c *cursor) TypeMap() *pgtype.Map                         { return c.result.types }
-func (c *cursor) Err() error                                   { return c.result.err }
-func (c *cursor) CommandTag() pgconn.CommandTag                { return pgconn.CommandTag{} }
-func (c *cursor) Conn() *pgx.Conn                              { return nil }
-func (c *cursor) Close()                                       {}
+
+// TypeMap returns the types of the connection that has run the query.
+func (c *cursor) TypeMap() *pgtype.Map { return c.result.types }
+
+// Err returns the query's error.
+func (c *cursor) Err() error { return c.result.err }
+
+// CommandTag is empty, because a Result does not keep it.
+func (c *cursor) CommandTag() pgconn.CommandTag { return pgconn.CommandTag{} }
+
+// Conn is nil, because the rows do not occupy a connection.
+func (c *cursor) Conn() *pgx.Conn { return nil }
+
+// Close does nothing, because all rows have been read.
+func (c *cursor) Close() {}

@@ -29,11 +29,10 @@ func EachTogether(ctx context.Context, conn *pgx.Conn, steps ...func() error) []
 	errs := make([]error, len(steps))
 	var running []func() ([]*statement, bool)
 	for i, step := range steps {
-		resume, stop := iter.Pull(func(yield func([]*statement) bool) {
+		resume, _ := iter.Pull(func(yield func([]*statement) bool) { // needs no stop, because every step runs to its end
 			conn.PgConn().CustomData()[stepKey] = handOver(yield)
 			errs[i] = step()
 		})
-		defer stop()
 		running = append(running, resume)
 	}
 	restore := saveCaller(conn)
@@ -69,8 +68,9 @@ func send(ctx context.Context, conn *pgx.Conn, batch ...*statement) {
 			exchange(ctx, conn, []*statement{s})
 		}
 	case inStep && conn.PgConn().TxStatus() == 'I': // other steps must stay out of a transaction
-		defer saveCaller(conn)()
+		restore := saveCaller(conn)
 		toTogether(batch)
+		restore()
 	default:
 		exchange(ctx, conn, batch)
 	}
