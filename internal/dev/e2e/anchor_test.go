@@ -157,7 +157,8 @@ func newGatedScenario(t *testing.T, options ...harness.PGOption) (*scenario, *ka
 // pausedReplay starts a replay and pauses it once it has its slot.
 func (c *scenario) pausedReplay(gate *kafkaGate, from checkpoint.LSN) *harness.Proc {
 	c.t.Helper()
-	gate.on(faultKeyInitPID, holdFence) // otherwise the replay could finish before it is paused
+	// Otherwise the replay could finish before it is paused.
+	gate.on(faultKeyInitPID, func(int) kafkaAction { return faultHold })
 	defer gate.release()
 	p := harness.StartProgram(c.t, harness.Binary(c.t), nil, "replay", "-c", c.configFile(), "--from-lsn", from.String(), "-o", "json")
 	c.pg.WaitValue("1", "SELECT count(*) FROM pg_replication_slots WHERE temporary AND confirmed_flush_lsn IS NOT NULL AND slot_name LIKE $1", "walrelay_"+c.name+"_replay_%")

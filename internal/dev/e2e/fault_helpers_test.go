@@ -22,12 +22,11 @@ import (
 
 // API keys of the requests that the tests break.
 const (
-	faultKeyProduce     = int16(kmsg.Produce)
-	faultKeyInitPID     = int16(kmsg.InitProducerID)
-	faultKeyEndTxn      = int16(kmsg.EndTxn)
-	faultKeyCoordinator = int16(kmsg.FindCoordinator)
-	faultKeyTopics      = int16(kmsg.CreateTopics)
-	faultKeyMetadata    = int16(kmsg.Metadata)
+	faultKeyProduce  = int16(kmsg.Produce)
+	faultKeyInitPID  = int16(kmsg.InitProducerID)
+	faultKeyEndTxn   = int16(kmsg.EndTxn)
+	faultKeyTopics   = int16(kmsg.CreateTopics)
+	faultKeyMetadata = int16(kmsg.Metadata)
 )
 
 const longTimeout = 60 * time.Second // for conditions that hold only after another timeout

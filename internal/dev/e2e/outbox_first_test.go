@@ -11,9 +11,13 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-// holdFence blocks a start before it fences. Only the transactional producer looks up a coordinator, so the slot's
-// creation is still recorded.
-func holdFence(int) kafkaAction { return faultHold }
+// holdFirstFence blocks a first start when it fences. The first producer id is for the record of the slot's creation.
+func holdFirstFence(n int) kafkaAction {
+	if n == 1 {
+		return faultPass
+	}
+	return faultHold
+}
 
 // Such rows have neither a published mark nor an identity. Rows written after the slot exists belong to the stream,
 // however early the tables are checked.
@@ -29,7 +33,7 @@ func TestRowsWrittenAfterSlotCreationAreNotBacklog(t *testing.T) {
 			topic := "early." + b.name
 			b.set("snapshot.mode", "initial")
 			b.set("outbox", []any{map[string]any{"table": "public.outbox", "topic": topic}})
-			w.on(faultKeyCoordinator, holdFence)
+			w.on(faultKeyInitPID, holdFirstFence)
 			p := b.start()
 			harness.WaitFor(t, "the fence to be held", longTimeout, func() (bool, error) { return w.heldNow() > 0, nil })
 			b.pg.Exec(`INSERT INTO outbox VALUES ('e1', 't', '{"n":1}'), ('e2', 't', '{"n":2}')`)
@@ -69,7 +73,7 @@ func TestAFirstStartThatIsKilledKeepsTheOrderOfTheBacklog(t *testing.T) {
 			b.set("snapshot.mode", "initial")
 			b.set("batch.max-records", 20)
 			b.set("outbox", []any{map[string]any{"table": "public.outbox", "topic": topic}})
-			w.on(faultKeyCoordinator, holdFence)
+			w.on(faultKeyInitPID, holdFirstFence)
 			spec := ""
 			if step > 0 {
 				spec = testhook.KillSpec(step, 1)
